@@ -36,18 +36,18 @@ func (n serviceAdapter) ReadIndex(done func(error)) error { return n.s.loop.Grou
 // Stopping implements [service.Node].
 func (n serviceAdapter) Stopping() bool { return n.s.cfg.load.Stopping() }
 
-// Show implements [service.Node].
-func (n serviceAdapter) Show() { n.s.publishRevisions() }
+// PublishRevision implements [service.Node].
+func (n serviceAdapter) PublishRevision() { n.s.publishRevisions() }
 
-// Follow implements [service.Node].
-func (n serviceAdapter) Follow(t *rbac.Table) (opened uint64) {
+// PublishPermissions implements [service.Node].
+func (n serviceAdapter) PublishPermissions(t *rbac.Table) (opened uint64) {
 	n.s.auth.SetTable(t)
 	n.s.admission.SetTable(t)
 	return n.s.streamsOpened.Load()
 }
 
-// Look implements [service.Node].
-func (n serviceAdapter) Look(c service.Caller, then func([]*api.Look)) {
+// Warnings implements [service.Node].
+func (n serviceAdapter) Warnings(c service.Caller, then func([]*api.Look)) {
 	if n.s.page == nil {
 		then(nil)
 		return
@@ -59,7 +59,7 @@ func (n serviceAdapter) Look(c service.Caller, then func([]*api.Look)) {
 		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights()))
 	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop
-		list := n.s.page.Look(ctx, part)
+		list := n.s.page.Warnings(ctx, part)
 		if monitor := n.s.cfg.health; monitor != nil {
 			list = monitor.Warnings(ctx, n.s.name, details, list)
 		}
@@ -78,7 +78,7 @@ func (n peersAdapter) Facts() peers.Facts {
 	c := &n.s.cfg
 	total, free := c.disk.Space()
 	return peers.Facts{
-		Others: c.host.Whereabouts(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Renewal: c.certRenewal(),
+		Others: c.host.PeerAddresses(), AwaitsVote: c.host.AwaitsVote(), Expires: c.certExpiry(), Renewal: c.certRenewal(),
 		Disk: total, Free: free, PlainText: c.plainText(),
 	}
 }
@@ -159,9 +159,9 @@ func (n peersAdapter) Hash(next func(buf []byte) (piece []byte, last, ok bool), 
 	})
 }
 
-// Distrust implements [peers.Background].
-func (n peersAdapter) Distrust(index uint64) {
-	n.s.loop.Go(func(context.Context) { n.s.cfg.host.Distrust(index) })
+// StopDiverged implements [peers.Background].
+func (n peersAdapter) StopDiverged(index uint64) {
+	n.s.loop.Go(func(context.Context) { n.s.cfg.host.StopDiverged(index) })
 }
 
 // HandOver implements [peers.Background].

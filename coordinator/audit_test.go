@@ -130,8 +130,9 @@ func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
 	judged := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // these commands share one log entry, and the acquire is authorized before that entry is applied
 		b.server.cell.SubmitCommand(b.server.loop.Now(),
-			machine.Command{Judged: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}}, func(machine.Reply, error) {})
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.OpenSession{
+			machine.Command{AuthRevision: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}},
+			func(machine.Reply, error) {})
+		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{AuthRevision: judged, Op: &machine.OpenSession{
 			Nonce: sessions.Nonce{2}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: "other",
 		}}, func(machine.Reply, error) {})
 		b.sendRequest(st, acquireOf(wanted, 1, "x"))

@@ -41,7 +41,8 @@ func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 	var reply machine.Reply
 	answered := false
 	_ = b.Do(func() {
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: b.server.cell.Machine().Rights().AuthRevision(), Op: op},
+		b.server.cell.SubmitCommand(b.server.loop.Now(),
+			machine.Command{AuthRevision: b.server.cell.Machine().Rights().AuthRevision(), Op: op},
 			func(p machine.Reply, err error) {
 				if err != nil {
 					b.tb.Error(err)

@@ -94,7 +94,7 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 			}
 		})
 	})
-	timeout := time.NewTimer(h.server.cfg.Patience)
+	timeout := time.NewTimer(h.server.cfg.RequestTimeout)
 	defer timeout.Stop()
 	select {
 	case err := <-pinned:

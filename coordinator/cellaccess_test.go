@@ -78,7 +78,7 @@ func TestCellAuthenticationCannotBeBypassedViaDefaultCell(t *testing.T) {
 
 	// The cell stays protected while no replica can report its mode.
 	eventually(t, "the mode to be in the directory", func() bool { return s.defaultCell.directory().Named("team").AuthMode() == rbac.On })
-	s.cells.lookup("team").cfg.host.Distrust(7)
+	s.cells.lookup("team").cfg.host.StopDiverged(7)
 	eventually(t, "the replica to stop", func() bool { return s.cells.replicas()["team"].runningReplica == nil })
 	rejected("a client without credentials while the cell is down", "")
 	allowed("the administrator of default", dial(sdk.Config{}, platform).DeleteCell(t.Context(), "team", true))

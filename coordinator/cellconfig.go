@@ -37,7 +37,7 @@ type cellSettings struct {
 	Settings                                  store.Settings
 	Tuning                                    raftnode.Tuning
 	MaxLevel, MaxQueueBytes, maxRecheckBurst  int
-	Patience, WatchStall, HandOver            time.Duration
+	RequestTimeout, WatchStall, HandOver      time.Duration
 	idleTimeout, timeSlice                    time.Duration
 	maxBackupMemory                           int64
 
@@ -99,8 +99,8 @@ type cellHost interface {
 	membership.Host
 	Floor() int
 	RaiseFloor(level int) error
-	Distrust(index uint64)
-	Whereabouts() []raftnode.AdvertisedAddress
+	StopDiverged(index uint64)
+	PeerAddresses() []raftnode.AdvertisedAddress
 	Moved(list []raftnode.AdvertisedAddress) error
 	AwaitsVote() bool
 }

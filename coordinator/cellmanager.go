@@ -125,10 +125,10 @@ func (mgr *cellManager) reconcileReplicas(ctx context.Context) {
 			mgr.tasks.Go(mgr.cells.recordAuthModes)
 		}
 		steps := placement.NextSteps(d, placement.Node{
-			ID:      mgr.defaultConfig.self,
-			Stays:   incarnations,
-			Seen:    seen,
-			Started: func(inc raftnode.Incarnation) bool { return mgr.started[inc.Group] },
+			ID:           mgr.defaultConfig.self,
+			Incarnations: incarnations,
+			Seen:         seen,
+			Started:      func(inc raftnode.Incarnation) bool { return mgr.started[inc.Group] },
 		})
 		if mgr.executeSteps(ctx, steps) {
 			continue
@@ -154,7 +154,7 @@ func (mgr *cellManager) executeSteps(ctx context.Context, steps []placement.Step
 		}
 	}
 	for _, step := range steps {
-		p := stepKey{step.Action, step.Stay.Group, step.Stay.Number}
+		p := stepKey{step.Action, step.Incarnation.Group, step.Incarnation.Number}
 		if _, backingOff := mgr.retryAt[p]; backingOff || ctx.Err() != nil {
 			continue
 		}
@@ -172,7 +172,7 @@ func (mgr *cellManager) executeSteps(ctx context.Context, steps []placement.Step
 }
 
 func (mgr *cellManager) executeStep(step placement.Step) error {
-	inc, incarnations := step.Stay, mgr.host.Incarnations()
+	inc, incarnations := step.Incarnation, mgr.host.Incarnations()
 	switch step.Action {
 	case placement.Add:
 		if err := mgr.files.resize(countIncarnations(mgr.host) + 1); err != nil {
@@ -199,7 +199,7 @@ func (mgr *cellManager) executeStep(step placement.Step) error {
 	case placement.RecordVersion:
 		return incarnations.RecordVersion(step.Version)
 	default:
-		mgr.cells.defaultCell.loop.ProposeAsync(&machine.NoteSeat{Number: uint64(inc.Group), Stay: inc.Number, Gone: true})
+		mgr.cells.defaultCell.loop.ProposeAsync(&machine.NoteSeat{Number: uint64(inc.Group), Incarnation: inc.Number, Gone: true})
 		return nil
 	}
 }
@@ -213,7 +213,7 @@ func countIncarnations(host *raftnode.Host) int {
 // handleStepFailure logs and records the failure of a step. A step that ran out of disk space or file descriptors is retried.
 // Any other disk failure stops the node, and a replica with damaged data is not started again.
 func (mgr *cellManager) handleStepFailure(step placement.Step, err error) {
-	inc, transient := step.Stay, errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EMFILE)
+	inc, transient := step.Incarnation, errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EMFILE)
 	if raftnode.DiskFailed(err) && !transient {
 		mgr.stopNode(err)
 	}
@@ -254,7 +254,7 @@ func (mgr *cellManager) forgetUnassignedFailures(d *machine.Directory, incarnati
 func (mgr *cellManager) stopFailedReplicas() {
 	for name, r := range mgr.cells.replicas() {
 		if guard := mgr.snapshotGuards[r.incarnation.Group]; r.runningReplica != nil && guard != nil && guard.Err() != nil {
-			mgr.handleStepFailure(placement.Step{Action: placement.Start, Stay: r.incarnation}, guard.Err())
+			mgr.handleStepFailure(placement.Step{Action: placement.Start, Incarnation: r.incarnation}, guard.Err())
 			mgr.stopReplica(r, apierror.Unavailable("cell %s does not fit on this node's disk: connect to another node", name))
 			continue
 		}
@@ -273,7 +273,7 @@ func (mgr *cellManager) stopFailedReplicas() {
 // startReplica starts the replica of an incarnation. If origin is not nil, the replica bootstraps the cell that origin
 // describes.
 func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.CellRow) error {
-	config := raftnode.GroupConfig{ID: inc.Group, Cell: inc.Cell, Stay: inc.Number, Tuning: mgr.defaultConfig.Tuning}
+	config := raftnode.GroupConfig{ID: inc.Group, Cell: inc.Cell, Incarnation: inc.Number, Tuning: mgr.defaultConfig.Tuning}
 	if origin == nil && !inc.Begun {
 		if mgr.snapshotGuards[inc.Group] == nil {
 			mgr.snapshotGuards[inc.Group] = &capacity.SnapshotGuard{
@@ -366,13 +366,13 @@ type replicaHost struct {
 	group raftnode.GroupID
 }
 
-func (g replicaHost) AddressOf(m raftnode.Member) string       { return g.Host.AddressOf(g.Known(m.ID)) }
-func (g replicaHost) Known(id raftnode.NodeID) raftnode.Member { return g.Host.Known(g.NodeOf(id)) }
-func (replicaHost) Whereabouts() []raftnode.AdvertisedAddress  { return nil }
-func (replicaHost) Moved([]raftnode.AdvertisedAddress) error   { return nil }
-func (replicaHost) AwaitsVote() bool                           { return false }
+func (g replicaHost) AddressOf(m raftnode.Member) string        { return g.Host.AddressOf(g.Known(m.ID)) }
+func (g replicaHost) Known(id raftnode.NodeID) raftnode.Member  { return g.Host.Known(g.NodeOf(id)) }
+func (replicaHost) PeerAddresses() []raftnode.AdvertisedAddress { return nil }
+func (replicaHost) Moved([]raftnode.AdvertisedAddress) error    { return nil }
+func (replicaHost) AwaitsVote() bool                            { return false }
 
-func (g replicaHost) Distrust(index uint64) {
+func (g replicaHost) StopDiverged(index uint64) {
 	if group := g.Group(g.group); group != nil {
 		group.StopDiverged(index)
 	}

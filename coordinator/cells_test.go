@@ -59,7 +59,7 @@ func TestPanicOrDivergedStateStopsOnlyOneReplicaOfOneCell(t *testing.T) {
 					panic("panics while it applies")
 				})
 			},
-			"differs": func(cell *cellServer) { cell.cfg.host.Distrust(7) },
+			"differs": func(cell *cellServer) { cell.cfg.host.StopDiverged(7) },
 		} {
 			eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })
 			fail(s.cells.lookup(name))

@@ -18,10 +18,10 @@ import (
 type cellsAdapter struct{ s *cellServer }
 
 // List implements [service.Cells].
-func (n cellsAdapter) List() service.Errand { return n.listFrom(n.s.peers.Survey()) }
+func (n cellsAdapter) List() service.Poll { return n.listFrom(n.s.peers.Survey()) }
 
 // ListWithProofs is like List, for [api.ListCellsRequest.Prove].
-func (n cellsAdapter) ListWithProofs() service.Errand {
+func (n cellsAdapter) ListWithProofs() service.Poll {
 	list := n.listFrom(n.s.peers.SurveyProofs())
 	return func(last bool) *api.Response {
 		r := list(last)
@@ -35,7 +35,7 @@ func (n cellsAdapter) ListWithProofs() service.Errand {
 	}
 }
 
-func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)) service.Errand {
+func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)) service.Poll {
 	return func(last bool) *api.Response {
 		switch replicas, done := survey(last); {
 		case last:
@@ -71,7 +71,7 @@ func (n cellsAdapter) clusterView(list *api.ListCellsResponse) placement.Cluster
 // surveyCluster asks all nodes for the status of their cells, and reports whether the survey finished in time. It must not be
 // called from the loop.
 func (n cellsAdapter) surveyCluster(ctx context.Context) (placement.Cluster, bool) {
-	var list service.Errand
+	var list service.Poll
 	answer := make(chan placement.Cluster, 1)
 	n.s.loop.Await(ctx, peers.ChangeTimeout, func() bool {
 		if list == nil {
@@ -99,17 +99,17 @@ func (n cellsAdapter) checkMemberRemoval(ctx context.Context, m raftnode.Member,
 	}
 	cluster, ok := n.surveyCluster(ctx)
 	if !ok {
-		return peers.RefuseChange(api.Code_UNAVAILABLE, "timed out waiting for the nodes to report the status of their cells")
+		return peers.RejectChange(api.Code_UNAVAILABLE, "timed out waiting for the nodes to report the status of their cells")
 	}
 	if why := membership.RemovalBlocker(cluster, m, force); why != "" {
-		return peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s", why)
+		return peers.RejectChange(api.Code_MEMBER_REFUSED, "%s", why)
 	}
 	return nil
 }
 
 // Raise implements [service.Cells]. It works without a leader of the default cell: the maximum quota comes from this node's
 // replica, and nodes that do not respond are not checked.
-func (n cellsAdapter) Raise(quota uint64) service.Errand {
+func (n cellsAdapter) Raise(quota uint64) service.Poll {
 	s := n.s
 	raises := quota > uint64(s.cell.Machine().Store().Settings().QuotaBytes)
 	result := make(chan *api.Response, 1)

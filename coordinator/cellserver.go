@@ -60,7 +60,7 @@ type cellServer struct {
 	metrics   *metrics.Cell
 	jobs      *jobindex.Index
 	planner   *runPlanner
-	page      *webui.Page  // nil in tests without a node
+	page      *webui.UI    // nil in tests without a node
 	http      http.Handler // the cell's own HTTP routes; nil in tests without a node
 
 	openStreams   sync.WaitGroup // counts the streams that are being served, even before their hello
@@ -91,7 +91,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		cfg.shared = newSharedResources()
 	}
 	s := &cellServer{cfg: cfg, name: cfg.cellName, self: cfg.self, log: cfg.log, decoder: cfg.shared.decoder}
-	l := &eventloop.Loop{Log: &s.log, Started: time.Now(), CatchUpTimeout: cfg.Patience, Go: cfg.background}
+	l := &eventloop.Loop{Log: &s.log, Started: time.Now(), CatchUpTimeout: cfg.RequestTimeout, Go: cfg.background}
 	s.startedAt = cfg.hostNow()
 	s.loop, s.auth = l, authn.New(l, cfg.AdminBySocket)
 	s.auth.UseKeySources(cfg.IssuerKeySources)
@@ -104,21 +104,21 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.state.Store(peers.Starting)
 	wall := func() int64 { return time.Now().UnixMilli() }
 	s.cell = cell.New(cell.Config{
-		Self:         s.self,
-		Boot:         cfg.bootCount,
-		Limits:       cfg.Limits,
-		Patience:     cfg.Patience,
-		Members:      s.groupMembers,
-		Floor:        machine.Level(cfg.host.Floor()),
-		RaiseFloor:   s.persistFeatureLevel,
-		MaxLevel:     machine.Level(cfg.MaxLevel),
-		ClusterLevel: cfg.clusterLevel,
-		Wall:         wall,
-		Refuses:      s.refuseIfDisksFull,
-		Send:         func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
-		Output:       s.onApplied,
-		Leadership:   s.onLeaderChange,
-		Restored:     s.onSnapshotRestored,
+		Self:           s.self,
+		Boot:           cfg.bootCount,
+		Limits:         cfg.Limits,
+		RequestTimeout: cfg.RequestTimeout,
+		Members:        s.groupMembers,
+		Floor:          machine.Level(cfg.host.Floor()),
+		RaiseFloor:     s.persistFeatureLevel,
+		MaxLevel:       machine.Level(cfg.MaxLevel),
+		ClusterLevel:   cfg.clusterLevel,
+		Wall:           wall,
+		Rejects:        s.rejectIfDisksFull,
+		Send:           func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
+		Output:         s.onApplied,
+		Leadership:     s.onLeaderChange,
+		Restored:       s.onSnapshotRestored,
 	})
 	var others service.Cells
 	var sizes func() map[string]uint64
@@ -137,7 +137,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Exposed:        cfg.exposedAddress,
 		Version:        cfg.Version,
 		Settings:       cfg.Settings,
-		Doors:          cfg.Frontends,
+		FrontendCells:  cfg.Frontends,
 		Replicas:       cfg.replicaReports,
 		Now:            l.Now,
 		Wall:           wall,
@@ -146,7 +146,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		ProvenReplicas: provenReplicas,
 		Damage:         s.damageOf,
 		Node:           peersAdapter{s},
-		Beside:         peersAdapter{s},
+		Background:     peersAdapter{s},
 		Log:            logAdapter{&s.log},
 		Connected:      cfg.connected,
 	}
@@ -165,7 +165,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Now:             l.Now,
 		Wall:            wall,
 		WatchStall:      cfg.WatchStall,
-		CrowdedStay:     cfg.timeSlice,
+		MaxTurnTime:     cfg.timeSlice,
 		Questions:       cfg.maxRecheckBurst,
 		Node:            serviceAdapter{s},
 		Secrets:         s.passwords,
@@ -180,7 +180,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		CountClients:    func() int { return int(cfg.load.RemoteStreams.Load()) },
 		Delivered:       func(events int) { counters.WatchEvents.Add(float64(events)) },
 		Lagging:         counters.LaggingWatches.Inc,
-		Beyond:          counters.CountQuotaExceeded,
+		OnQuotaExceeded: counters.CountQuotaExceeded,
 	})
 	l.Cell, l.Service = s.cell, s.service
 	s.cell.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.EndReason) {
@@ -197,9 +197,9 @@ type diskFullError struct{ response *api.Error }
 func (e diskFullError) Error() string        { return e.response.GetMessage() }
 func (e diskFullError) APIError() *api.Error { return e.response }
 
-// refuseIfDisksFull returns an error if op must be rejected because too many disks are full.
-func (s *cellServer) refuseIfDisksFull(op machine.Op) error {
-	if e := s.peers.Refuses(op); e != nil {
+// rejectIfDisksFull returns an error if op must be rejected because too many disks are full.
+func (s *cellServer) rejectIfDisksFull(op machine.Op) error {
+	if e := s.peers.Rejects(op); e != nil {
 		return diskFullError{e}
 	}
 	return nil

@@ -28,7 +28,7 @@ type cellStats struct {
 func (s *cellServer) publishStats() {
 	m, f := s.cell.Machine(), &s.stats
 	applied, _ := m.Applied()
-	f.incarnationID.Store(m.Life())
+	f.incarnationID.Store(m.CellIncarnation())
 	f.level.Store(uint64(m.Level()))
 	f.maxCellQuota.Store(m.MaxCellQuota())
 	f.appliedIndex.Store(applied)

@@ -28,7 +28,7 @@ func warningsOf(t *testing.T, s *Server, cell string) string {
 // The status, the metrics and the probes agree about a cell that fails, and the nodes stay ready.
 func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, func(cfg *Config) { cfg.Doors = "redis-cell=team" })
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.FrontendCells = "redis-cell=team" })
 		s := c.nodes[0]
 		expect := func(node int, path string, code int, text string) {
 			t.Helper()
@@ -51,7 +51,7 @@ func TestStatusMetricsAndProbesAgreeOnFailedCell(t *testing.T) {
 		expect(0, "/metrics", http.StatusOK, `conch_cell_failure_tolerance{cell="team"} 1`)
 
 		for _, n := range c.nodes[1:] {
-			n.cells.lookup("team").cfg.host.Distrust(7)
+			n.cells.lookup("team").cfg.host.StopDiverged(7)
 		}
 		eventually(t, "the loss of quorum", func() bool { return strings.Contains(warningsOf(t, s, ""), "cell team has lost quorum") })
 		if got := warningsOf(t, s, "other"); got != "" {

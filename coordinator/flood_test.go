@@ -163,7 +163,7 @@ func TestReleasesSucceedDespiteFullQuotaAndInFlightLimit(t *testing.T) {
 func TestRequestsAboveInFlightLimitAreRejected(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
 		// Requests time out before the node is stale.
-		c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second })
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.RequestTimeout = 4, time.Second })
 		follower := c.anyFollower()
 		a := connectClient(t, c.addressOf(follower))
 		session := a.openSession(time.Minute)

@@ -46,7 +46,7 @@ func (e *echoFrontend) open(l *Local) Frontend {
 func newEchoFrontend(t *testing.T) (*echoFrontend, *testCluster) {
 	t.Helper()
 	e := &echoFrontend{}
-	return e, newTestCluster(t, 1, func(cfg *Config) { cfg.Fronts = []func(*Local) Frontend{e.open} })
+	return e, newTestCluster(t, 1, func(cfg *Config) { cfg.Frontends = []func(*Local) Frontend{e.open} })
 }
 
 // TestClientPortRoutesConnectionsByProtocol checks that a connection is routed to the server for its protocol, however its first
@@ -99,7 +99,7 @@ func TestStartFailsWithTwoFrontendsThatServeHTTP2(t *testing.T) {
 		InitialCluster: []Member{{Name: "n1", Peer: "127.0.0.1:7754"}},
 		ListenClient:   "127.0.0.1:0",
 		ListenPeer:     "127.0.0.1:0",
-		Fronts:         []func(*Local) Frontend{a.open, b.open},
+		Frontends:      []func(*Local) Frontend{a.open, b.open},
 	})
 	if err == nil {
 		_ = s.Close()

@@ -62,7 +62,7 @@ func (s *Server) awaitReplicas(ctx context.Context) {
 
 func (s *Server) logFrontendProblems(report *health.Report) {
 	for _, frontend := range health.FrontendNames() {
-		if cell := health.FrontendCell(s.cfg.Doors, frontend); cell != "" && report.Cell(cell) == nil {
+		if cell := health.FrontendCell(s.cfg.FrontendCells, frontend); cell != "" && report.Cell(cell) == nil {
 			s.log.Warn().Str("frontend", frontend).Str("cell", cell).
 				Msg("a compatible API is configured for a cell that does not exist; clients of the API fail until the cell is created")
 		}
@@ -107,7 +107,7 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "give either a cell or a frontend, not both", http.StatusBadRequest)
 		return
 	case frontend != "":
-		cell = health.FrontendCell(s.cfg.Doors, frontend)
+		cell = health.FrontendCell(s.cfg.FrontendCells, frontend)
 		check = func(context.Context) error {
 			return fmt.Errorf("the %s API is disabled on this node: see --%[1]s-cell", frontend)
 		}

@@ -221,7 +221,7 @@ func TestDeadNodeIsReportedAsUnhealthy(t *testing.T) {
 func TestLeaderlessNodeServesOnlyStatusAndSerializableReads(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(cfg *Config) {
-			cfg.Patience = time.Second
+			cfg.RequestTimeout = time.Second
 			cfg.Tuning.ReadTimeout = time.Second
 		})
 		follower := c.anyFollower()
@@ -384,7 +384,7 @@ func TestLockHolderIsToldOfWaiterAfterRaftLeaderKill(t *testing.T) {
 // A replica that starts on a node with a long uptime must keep its timers running after it has been the leader.
 func TestLeaderWithLongUptimeFailsWritesAfterLosingQuorum(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, func(cfg *Config) { cfg.initialUptime, cfg.Patience = time.Hour, 3*time.Second })
+		c := newTestCluster(t, 3, func(cfg *Config) { cfg.initialUptime, cfg.RequestTimeout = time.Hour, 3*time.Second })
 		leader := c.waitForLeader()
 		a := connectClient(t, c.addressOf(leader))
 		a.mustPut("k", "v")

@@ -157,7 +157,7 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 	st, other := b.loginAs("me"), b.loginAs("other")
 	old := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // these commands share one log entry
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old,
+		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{AuthRevision: old,
 			Op: &machine.ChangeRights{By: "root", Changes: []rbac.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
 		b.sendRequest(st, acquireOf(mine, 1, "x"))
 		b.sendRequest(other, acquireOf(foreign, 1, "y"))

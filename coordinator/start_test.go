@@ -44,13 +44,13 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is required"},
 		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list the existing members too"},
 		{
-			"bootstrap without an unlisted node", func(c *Config) { c.FoundWithout = []string{"n3"} },
+			"bootstrap without an unlisted node", func(c *Config) { c.BootstrapWithout = []string{"n3"} },
 			`cannot bootstrap without "n3" (FoundWithout): it must be another node`,
 		},
-		{"bootstrap without a quorum", func(c *Config) { c.FoundWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
+		{"bootstrap without a quorum", func(c *Config) { c.BootstrapWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
 		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: it must be at least 8388608"},
 		{"small quota", func(c *Config) { c.Settings.QuotaBytes = 5 }, "Settings: a quota of 5 bytes: 1048576 to"},
-		{"negative time", func(c *Config) { c.Patience = -1 }, "Patience is -1ns: it must be at least 1ms"},
+		{"negative time", func(c *Config) { c.RequestTimeout = -1 }, "Patience is -1ns: it must be at least 1ms"},
 	} {
 		cfg := good()
 		x.change(&cfg)

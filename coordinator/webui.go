@@ -17,7 +17,7 @@ import (
 )
 
 // newWebUI returns the web UI of a cell. Its streams end with ctx.
-func newWebUI(ctx context.Context, c *cellServer) *webui.Page {
+func newWebUI(ctx context.Context, c *cellServer) *webui.UI {
 	return webui.New(webui.Config{
 		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms, Certificates: c.cfg.certificates,
 		Do:          func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },

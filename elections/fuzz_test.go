@@ -32,7 +32,7 @@ func fuzzSeedsWith(delay, most sessions.Duration) (records, rows [][]byte) {
 				Terms: terms,
 				Wait:  sessions.Second,
 				Delay: delay,
-				Most:  most,
+				Max:   most,
 			})
 		})
 		for _, r := range c.store.records {

@@ -75,7 +75,7 @@ func (w *modelHarness) campaign() {
 		q.Delay = sessions.Duration(1+w.drawIndex(3, "delays")) * sessions.Second
 	}
 	if w.drawIndex(3, "hold") == 0 {
-		q.Least, q.Most = sessions.Duration(w.drawIndex(3, "least"))*2*sessions.Second,
+		q.Min, q.Max = sessions.Duration(w.drawIndex(3, "least"))*2*sessions.Second,
 			sessions.Duration(w.drawIndex(3, "most"))*3*sessions.Second
 	}
 	switch w.drawIndex(12, "odd") {
@@ -98,7 +98,7 @@ func (w *modelHarness) campaign() {
 	m := &w.model
 	m.order++
 	d := &modelCandidate{Request: q, order: m.order, campaigned: w.now}
-	d.Tenure = max(d.Tenure, d.Least)
+	d.Tenure = max(d.Tenure, d.Min)
 	if d.Aging == 0 {
 		d.Aging = cmp.Or(m.agingInterval(q.Name), DefaultAging)
 	}
@@ -275,7 +275,7 @@ func (w *modelHarness) transferLeadership() {
 		return
 	}
 	if id != 0 {
-		c.Delay, c.Least = 0, 0 // the leader itself hands over
+		c.Delay, c.Min = 0, 0 // the leader itself hands over
 	}
 	w.model.handOver(c, heir, w.now, revision)
 }

@@ -28,7 +28,7 @@ type modelElection struct {
 	tenures []Tenure // the past tenures and the current tenure
 
 	delayed   sessions.Time   // no candidate leads before this time; 0 means no delay
-	lockDelay sessions.Time   // the end of the lock delay; before delayed if Least closes the election longer
+	lockDelay sessions.Time   // the end of the lock delay; before delayed if Min closes the election longer
 	successor *modelCandidate // the candidate that leads after the delay, unless the candidate has left
 }
 
@@ -81,8 +81,8 @@ func (m *model) beginTenure(c *modelCandidate, now sessions.Time, revision uint6
 	e.term++
 	c.token, c.began, c.predecessor = m.token, now, e.last
 	c.deadline = 0
-	if c.Most > 0 {
-		c.deadline = now + c.Most
+	if c.Max > 0 {
+		c.deadline = now + c.Max
 	}
 	e.leader, e.successor = c, nil
 	e.tenures = append(e.tenures, Tenure{
@@ -145,8 +145,8 @@ func (m *model) removeCandidate(c *modelCandidate, why locks.EndReason, now sess
 		e.delayed = now + c.Delay
 	}
 	e.lockDelay = max(e.delayed, now)
-	if why != locks.Broken && !c.unused && c.began+c.Least > now {
-		e.delayed = max(e.delayed, c.began+c.Least)
+	if why != locks.Broken && !c.unused && c.began+c.Min > now {
+		e.delayed = max(e.delayed, c.began+c.Min)
 	}
 	t := &e.tenures[len(e.tenures)-1]
 	t.To, t.Until, t.Ended, t.Value = revision, int64(now/sessions.Millisecond), why, c.Value

@@ -180,7 +180,7 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 	case "campaign":
 		q := Request{
 			Name: name, Value: []byte(a.textOr("value", "")), Try: a.has("try"), Wait: a.millis("wait"), Delay: a.millis("delay"),
-			Least: a.millis("least"), Most: a.millis("most"),
+			Min: a.millis("least"), Max: a.millis("most"),
 			Terms: Terms{
 				Priority: int(a.number("priority", 0)),
 				Preempt:  a.has("preempt"),

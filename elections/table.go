@@ -100,11 +100,11 @@ type Request struct {
 	Try   bool              // lead at once or not at all
 	Wait  sessions.Duration // how long to wait for the leadership; 0 for no timeout
 	Delay sessions.Duration // how long the election stays without a leader if this leader is lost; 0 to locks.MaxDelay
-	Least sessions.Duration // minimum hold time, see locks.Hold; 0 for none
-	Most  sessions.Duration // maximum hold time, see locks.Hold; 0 for none
+	Min   sessions.Duration // minimum hold time, see locks.Hold; 0 for none
+	Max   sessions.Duration // maximum hold time, see locks.Hold; 0 for none
 }
 
-// Campaign adds a candidate, which leads at once, waits, or is rejected with a [locks.Refusal]. If the candidate pre-empts the
+// Campaign adds a candidate, which leads at once, waits, or is rejected with a [locks.Rejection]. If the candidate pre-empts the
 // leader, the former leader is returned as preempted. The ID must not be in use.
 func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err error) {
 	e := t.byName[q.Name]
@@ -117,11 +117,11 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 	case used != 0 && used != q.Aging:
 		return nil, nil, e.agingMismatchError(q.Aging)
 	}
-	q.Tenure = max(q.Tenure, q.Least) // no other candidate could lead before the minimum hold time ends
+	q.Tenure = max(q.Tenure, q.Min) // no other candidate could lead before the minimum hold time ends
 	c = &Candidate{Election: q.Name, Terms: q.Terms, Stood: at.Now, challengerIndex: -1}
 	c.Claim, err = t.queues.Claim(at, locks.Request{
 		ID: q.ID, Items: []locks.Item{{Name: q.Name}}, Try: q.Try && !e.wouldBePreemptedBy(c, at.Now), Wait: q.Wait,
-		Delay: q.Delay, Least: q.Least, Most: q.Most, Labels: q.Labels, Value: string(q.Value), Rank: rankOf(at.Now, q.Terms),
+		Delay: q.Delay, Min: q.Min, Max: q.Max, Labels: q.Labels, Value: string(q.Value), Rank: rankOf(at.Now, q.Terms),
 	})
 	if err != nil {
 		return nil, nil, rewordRejection(err)
@@ -171,7 +171,7 @@ func (e *Election) agingInUse() sessions.Duration {
 }
 
 func (e *Election) agingMismatchError(requested sessions.Duration) error {
-	r := &locks.Refusal{
+	r := &locks.Rejection{
 		Err: ErrAging, Name: e.Name,
 		Position: e.Waiting() + 1, Number: uint64(e.agingInterval / sessions.Millisecond), Limit: uint64(requested / sessions.Millisecond),
 		Message: fmt.Sprintf("election %q is in use with an aging interval of %d ms, not %d",
@@ -185,7 +185,7 @@ func (e *Election) agingMismatchError(requested sessions.Duration) error {
 
 // rewordRejection rewrites the message of a lock rejection so that it refers to an election.
 func rewordRejection(err error) error {
-	var r *locks.Refusal
+	var r *locks.Rejection
 	if !errors.As(err, &r) || r.Name == "" {
 		return err
 	}

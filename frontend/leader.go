@@ -21,14 +21,14 @@ type LeaderWatcher struct {
 }
 
 // WatchLeader watches the leader of local's cell until the node stops.
-func WatchLeader(life *Lifecycle, local *coordinator.Local) *LeaderWatcher {
-	return watchLeader(life, local.NodeStatus)
+func WatchLeader(lifecycle *Lifecycle, local *coordinator.Local) *LeaderWatcher {
+	return watchLeader(lifecycle, local.NodeStatus)
 }
 
-func watchLeader(life *Lifecycle, status func() coordinator.NodeStatus) *LeaderWatcher {
+func watchLeader(lifecycle *Lifecycle, status func() coordinator.NodeStatus) *LeaderWatcher {
 	w := &LeaderWatcher{}
 	notify := w.arm()
-	life.Go(func(ctx context.Context) {
+	lifecycle.Go(func(ctx context.Context) {
 		for seen := time.Now(); Sleep(ctx, leaderPollInterval); {
 			s := status()
 			if s.Leader != 0 {

@@ -40,8 +40,8 @@ func NewLifecycle() *Lifecycle {
 	return l
 }
 
-// Front returns f with Drain and Stop set.
-func (l *Lifecycle) Front(f coordinator.Frontend) coordinator.Frontend {
+// Frontend returns f with Drain and Stop set.
+func (l *Lifecycle) Frontend(f coordinator.Frontend) coordinator.Frontend {
 	f.Drain = func(ctx context.Context) {
 		l.stop(ErrStopping)
 		l.awaitIdle(ctx)

@@ -16,27 +16,27 @@ import (
 
 func TestDrainWaitsForRequestAndStopAbortsItAfterTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		life := NewLifecycle()
-		front := life.Front(coordinator.Frontend{})
-		stream, cancel := life.UntilStopping(t.Context())
+		lifecycle := NewLifecycle()
+		newFrontend := lifecycle.Frontend(coordinator.Frontend{})
+		stream, cancel := lifecycle.UntilStopping(t.Context())
 		defer cancel()
-		life.Enter()
-		time.AfterFunc(time.Second, life.Leave)
+		lifecycle.Enter()
+		time.AfterFunc(time.Second, lifecycle.Leave)
 		began := time.Now()
-		front.Drain(t.Context())
-		if took := time.Since(began); took != time.Second || life.Aborted().Err() != nil {
-			t.Errorf("Drain took %v and the abort context has the error %v, want a wait of 1s and no abort", took, life.Aborted().Err())
+		newFrontend.Drain(t.Context())
+		if took := time.Since(began); took != time.Second || lifecycle.Aborted().Err() != nil {
+			t.Errorf("Drain took %v and the abort context has the error %v, want a wait of 1s and no abort", took, lifecycle.Aborted().Err())
 		}
 		if cause := context.Cause(stream); !errors.Is(cause, ErrStopping) {
 			t.Errorf("the stream ended with %v, want ErrStopping", cause)
 		}
 
-		life.Enter()
-		context.AfterFunc(life.Aborted(), life.Leave)
+		lifecycle.Enter()
+		context.AfterFunc(lifecycle.Aborted(), lifecycle.Leave)
 		timeout, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		began = time.Now()
-		front.Stop(timeout)
+		newFrontend.Stop(timeout)
 		if took := time.Since(began); took != time.Minute {
 			t.Errorf("Stop took %v, want it to abort a stuck request after its timeout of 1m", took)
 		}
@@ -44,11 +44,11 @@ func TestDrainWaitsForRequestAndStopAbortsItAfterTimeout(t *testing.T) {
 }
 
 func TestRequestThatOutlastsDrainIsAbortedInsteadOfGetting500(t *testing.T) {
-	life := NewLifecycle()
+	lifecycle := NewLifecycle()
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
-	handler := life.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		life.Front(coordinator.Frontend{}).Drain(expired)
+	handler := lifecycle.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		lifecycle.Frontend(coordinator.Frontend{}).Drain(expired)
 		http.Error(w, "the node is stopping", http.StatusInternalServerError)
 	}))
 	defer func() {
@@ -61,11 +61,11 @@ func TestRequestThatOutlastsDrainIsAbortedInsteadOfGetting500(t *testing.T) {
 
 func TestLeaderWatcherReportsProlongedLeaderLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		life := NewLifecycle()
-		defer life.Front(coordinator.Frontend{}).Stop(t.Context())
+		lifecycle := NewLifecycle()
+		defer lifecycle.Frontend(coordinator.Frontend{}).Stop(t.Context())
 		var status atomic.Pointer[coordinator.NodeStatus]
 		status.Store(&coordinator.NodeStatus{Leader: 1})
-		w := watchLeader(life, func() coordinator.NodeStatus { return *status.Load() })
+		w := watchLeader(lifecycle, func() coordinator.NodeStatus { return *status.Load() })
 		for _, step := range []struct {
 			status coordinator.NodeStatus
 			lasts  time.Duration

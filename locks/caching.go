@@ -5,7 +5,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// A claim with Request.Keep can be granted a block of tokens. Its client then caches the lock between uses, and takes a token
+// A claim with Request.Cache can be granted a block of tokens. Its client then caches the lock between uses, and takes a token
 // from the block for each use. The table sees a single grant, which any token of the block identifies.
 
 const (
@@ -92,13 +92,13 @@ func (l *Lock) isCached() bool {
 }
 
 // TryTimeoutError returns the "lock is held" rejection for a queued try-lock whose short wait has timed out.
-func (t *Table) TryTimeoutError(c *Claim) *Refusal {
+func (t *Table) TryTimeoutError(c *Claim) *Rejection {
 	for _, it := range c.Items() {
 		if l := t.Get(it.Name); l != nil && !l.grantsImmediately(it, c.payloadBytes()) {
 			return t.newRejection(l, ErrHeld, "")
 		}
 	}
-	return &Refusal{Err: ErrHeld, Name: c.First(), Position: 1}
+	return &Rejection{Err: ErrHeld, Name: c.First(), Position: 1}
 }
 
 // notifyHolders calls Sink.Wanted for the holders of each lock on which the new claim c is the only waiter.

@@ -101,8 +101,8 @@ func (c *modelClaim) hasPermits() bool {
 	return slices.ContainsFunc(c.Items, func(it Item) bool { return it.Mode == Permits })
 }
 
-// BenchmarkCircle requests a lock behind 1,000 waiters, with and without another lock that the caller holds while it waits.
-func BenchmarkCircle(b *testing.B) {
+// BenchmarkCycle requests a lock behind 1,000 waiters, with and without another lock that the caller holds while it waits.
+func BenchmarkCycle(b *testing.B) {
 	for name, under := range map[string][]Token{"plain": nil, "under": {1 << 40}} {
 		b.Run(name, func(b *testing.B) {
 			var token Token

@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// After a tenure ends, the lock stays unavailable for its lock delay and for the rest of its minimum hold time (Hold.Least). The
+// After a tenure ends, the lock stays unavailable for its lock delay and for the rest of its minimum hold time (Hold.Min). The
 // lock delay protects against a former holder that may still be working, so only that holder can end it early. The surplus is
 // the remaining minimum hold time beyond the lock delay. From level 5 on, an operator can end the surplus.
 
@@ -36,7 +36,7 @@ func (t *Table) clearDelay(l *Lock) {
 	t.scheduleRecheck(l)
 }
 
-// setSurplus records how much of a lock's current delay is due only to the minimum hold time (Hold.Least) of its last tenure.
+// setSurplus records how much of a lock's current delay is due only to the minimum hold time (Hold.Min) of its last tenure.
 func (t *Table) setSurplus(l *Lock, surplus sessions.Duration) {
 	switch token := l.lastTenure.Token; {
 	case l.minHoldSurplus == 0 && surplus > 0:
@@ -50,7 +50,7 @@ func (t *Table) setSurplus(l *Lock, surplus sessions.Duration) {
 	l.minHoldSurplus = uint32(surplus)
 }
 
-// EndSurplus cancels the remaining minimum hold time (Hold.Least) of a lock's last tenure, on all locks of that tenure. Any lock
+// EndSurplus cancels the remaining minimum hold time (Hold.Min) of a lock's last tenure, on all locks of that tenure. Any lock
 // delay remains. It returns the tenure; ok is false if token does not match the tenure or the lock has no surplus.
 func (t *Table) EndSurplus(at Step, n Name, token Token) (last Tenure, ok bool) {
 	l := t.Get(n)

@@ -234,7 +234,7 @@ func readHolder(r *record.Reader) Holder {
 			case record.Identity:
 				h.Identity = value.Rest()
 			case record.TokenBlock:
-				h.Kept = readTokenCount(value) > 0
+				h.Cached = readTokenCount(value) > 0
 			case record.PrimaryLock:
 				h.Primary = true
 			default:

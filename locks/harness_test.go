@@ -78,8 +78,8 @@ func (w *modelHarness) acquireRandom() {
 		Items: w.drawItems(), Try: rapid.IntRange(0, 3).Draw(w.t, "try") == 0,
 		Wait:  sessions.Duration(rapid.IntRange(0, 4).Draw(w.t, "wait") * 10),
 		Delay: sessions.Duration(rapid.IntRange(0, 2).Draw(w.t, "delay") * 15),
-		Least: sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "least")) * 20),
-		Most:  sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "most")) * 20),
+		Min:   sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "least")) * 20),
+		Max:   sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "most")) * 20),
 		Any:   rapid.IntRange(0, 2).Draw(w.t, "any") == 0,
 	}
 	if own := w.drawClaim(func(c *modelClaim) bool { return c.token != 0 }); own != nil && rapid.Bool().Draw(w.t, "under") {
@@ -88,7 +88,7 @@ func (w *modelHarness) acquireRandom() {
 	if w.model.level5 && !q.Any {
 		q.Primary = uint8(rapid.IntRange(0, len(q.Items)-1).Draw(w.t, "primary"))
 	}
-	q.Keep = len(q.Items) == 1 && !q.Any && q.Items[0].Mode != Permits && q.Least+q.Most == 0 && rapid.Bool().Draw(w.t, "keep")
+	q.Cache = len(q.Items) == 1 && !q.Any && q.Items[0].Mode != Permits && q.Min+q.Max == 0 && rapid.Bool().Draw(w.t, "keep")
 	w.submitRequest(q)
 }
 
@@ -97,7 +97,7 @@ func (w *modelHarness) acquireAndCache() {
 	q := Request{
 		ID:    ClaimID{Session: sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session"))},
 		Items: []Item{{Name: rapid.SampledFrom(testNames).Draw(w.t, "name"), Mode: Mode(rapid.IntRange(0, 1).Draw(w.t, "mode"))}},
-		Delay: sessions.Duration(rapid.IntRange(0, 1).Draw(w.t, "delay") * 15), Keep: true,
+		Delay: sessions.Duration(rapid.IntRange(0, 1).Draw(w.t, "delay") * 15), Cache: true,
 	}
 	for _, first := range []bool{true, false} {
 		w.sequence++

@@ -9,24 +9,24 @@ import (
 
 // Hold is the minimum and maximum time for which a claim holds its locks. Most claims have no such limits.
 type Hold struct {
-	// Least is the minimum hold time: no other claim gets the locks for this long after the grant, even if the claim ends
+	// Min is the minimum hold time: no other claim gets the locks for this long after the grant, even if the claim ends
 	// earlier. An operator can cut it short. 0 means no minimum.
-	Least sessions.Duration
-	// Most is the maximum hold time, after which the cell ends the grant. 0 means no maximum.
-	Most sessions.Duration
+	Min sessions.Duration
+	// Max is the maximum hold time, after which the cell ends the grant. 0 means no maximum.
+	Max sessions.Duration
 	// Began is the cluster time of the grant.
 	Began sessions.Time
 }
 
 // Ends returns when the maximum hold time expires, or 0 if there is no maximum.
 func (h *Hold) Ends() sessions.Time {
-	if h == nil || h.Most == 0 {
+	if h == nil || h.Max == 0 {
 		return 0
 	}
-	return h.Began + h.Most
+	return h.Began + h.Max
 }
 
-// MaxHold is the longest Hold.Most. The longest Hold.Least is MaxDelay.
+// MaxHold is the longest Hold.Max. The longest Hold.Min is MaxDelay.
 const MaxHold = 365 * 24 * 3600 * sessions.Second
 
 // maxTime limits cluster time, so that adding a duration cannot overflow 64 bits.
@@ -34,10 +34,10 @@ const maxTime = 1 << 60
 
 // holdLimits returns the minimum and maximum hold time of the request, or nil if it has neither.
 func (q *Request) holdLimits() *Hold {
-	if q.Least == 0 && q.Most == 0 {
+	if q.Min == 0 && q.Max == 0 {
 		return nil
 	}
-	return &Hold{Least: q.Least, Most: q.Most}
+	return &Hold{Min: q.Min, Max: q.Max}
 }
 
 // startHoldTimer replaces the wait deadline of a claim that is being granted with the end of its maximum hold time, if any.
@@ -50,8 +50,8 @@ func (t *Table) startHoldTimer(at Step, c *Claim) {
 		return
 	}
 	c.Hold.Began = at.Now
-	if c.Hold.Most > 0 {
-		c.Deadline = at.Now + c.Hold.Most
+	if c.Hold.Max > 0 {
+		c.Deadline = at.Now + c.Hold.Max
 		t.deadlines.Push(c)
 	}
 }
@@ -63,7 +63,7 @@ func (c *Claim) ClosedUntil(now sessions.Time, why EndReason) (until sessions.Ti
 		until = now + c.Delay
 	}
 	if c.Hold != nil && why != Broken {
-		until = max(until, c.Hold.Began+c.Hold.Least)
+		until = max(until, c.Hold.Began+c.Hold.Min)
 	}
 	return until
 }
@@ -80,7 +80,7 @@ func (c *Claim) lockDelayEnd(now sessions.Time, why EndReason) sessions.Time {
 func (c *Claim) Waive() {
 	c.Delay = 0
 	if c.Hold != nil {
-		c.Hold.Least = 0
+		c.Hold.Min = 0
 	}
 }
 
@@ -93,15 +93,15 @@ const hasHoldBit = 0x80
 
 // Append encodes the hold time limits.
 func (h *Hold) Append(b []byte) []byte {
-	b = record.AppendInt(b, h.Least)
-	b = record.AppendInt(b, h.Most)
+	b = record.AppendInt(b, h.Min)
+	b = record.AppendInt(b, h.Max)
 	return record.AppendInt(b, h.Began)
 }
 
 // ReadHold decodes limits that were encoded by [Hold.Append].
 func ReadHold(r *record.Reader) *Hold {
-	h := &Hold{Least: readDuration(r), Most: readDuration(r), Began: readDuration(r)}
-	if err := CheckHold(h.Least, h.Most); err != nil {
+	h := &Hold{Min: readDuration(r), Max: readDuration(r), Began: readDuration(r)}
+	if err := CheckHold(h.Min, h.Max); err != nil {
 		r.Fail("%v", err)
 	}
 	if h.Began < 0 || h.Began > maxTime {

@@ -92,7 +92,7 @@ type Holder struct {
 	Labels   sessions.Labels
 	Value    string
 	Hold     *Hold  // minimum and maximum hold time; nil for no limits
-	Kept     bool   // the lock is cached, and the grant has a Block of tokens
+	Cached   bool   // the lock is cached, and the grant has a Block of tokens
 	Primary  bool   // this lock supplies the claim's Predecessor although it is not the claim's first lock by name
 	Identity string // identity that opened the session; empty if unknown, as always below level 4
 
@@ -139,7 +139,7 @@ type Lock struct {
 	delayHeapIndex    int32  // index in the table's heap of delays; -1 if not in the heap
 	multiLockWaiters  int32  // how many waiters need other locks as well
 	graceWaiters      int32  // how many waiters are in a grace period for this cached lock
-	minHoldSurplus    uint32 // microseconds at the end of the delay that are due only to Hold.Least
+	minHoldSurplus    uint32 // microseconds at the end of the delay that are due only to Hold.Min
 	usedPermits       uint32 // total permits of the current holders
 	capacity          uint32 // semaphore capacity that all permit claims agree on; valid while permitClaims > 0 or resized is set
 	resized           bool   // capacity comes from Table.resizes
@@ -401,7 +401,7 @@ func (p *claimPart) holderRecord() Holder {
 		Labels:      c.Labels,
 		Value:       c.Value,
 		Hold:        c.Hold,
-		Kept:        c.IsCached(),
+		Cached:      c.IsCached(),
 		Primary:     p.isPrimary(),
 		Predecessor: c.Predecessor,
 	}

@@ -23,7 +23,7 @@ type model struct {
 	freed   []Name // the locks whose holders or queues changed in this step, in order
 
 	level5    bool
-	lockDelay map[Name]sessions.Time // the end of the lock delay, for locks that Least keeps closed longer
+	lockDelay map[Name]sessions.Time // the end of the lock delay, for locks that Min keeps closed longer
 }
 
 type modelClaim struct {
@@ -128,13 +128,13 @@ func (m *model) grantClaim(c *modelClaim, n Name, now sessions.Time) {
 	}
 	c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[c.Primary].Name], 1, false
 	was := c.predecessor
-	if c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.firstWaiter(n) == nil && m.token+TokenBlockSize <= m.ceiling {
+	if c.Cache && was.Session == c.ID.Session && was.Ended == Released && m.firstWaiter(n) == nil && m.token+TokenBlockSize <= m.ceiling {
 		c.tokens = TokenBlockSize
 	}
 	m.token, c.used = m.token+Token(c.tokens), c.tokens
 	c.began, c.deadline = now, 0
-	if c.Most > 0 {
-		c.deadline = now + c.Most
+	if c.Max > 0 {
+		c.deadline = now + c.Max
 	}
 	m.markFreed(c.Items)
 }
@@ -154,11 +154,11 @@ func (m *model) removeClaim(c *modelClaim, now sessions.Time, why EndReason) {
 		if why != Released && c.Delay > 0 {
 			m.delayed[it.Name] = max(m.delayed[it.Name], now+c.Delay)
 		}
-		if why != Broken && c.began+c.Least > now {
-			if end := max(now, m.delayed[it.Name]); m.level5 && it.Mode == Exclusive && end < c.began+c.Least {
+		if why != Broken && c.began+c.Min > now {
+			if end := max(now, m.delayed[it.Name]); m.level5 && it.Mode == Exclusive && end < c.began+c.Min {
 				m.lockDelay[it.Name] = end
 			}
-			m.delayed[it.Name] = max(m.delayed[it.Name], c.began+c.Least)
+			m.delayed[it.Name] = max(m.delayed[it.Name], c.began+c.Min)
 		}
 	}
 }

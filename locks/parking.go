@@ -152,7 +152,7 @@ func (t *Table) wake(l *Lock) {
 // isPlain reports whether the holder allows its lock to be parked. A lock with a lock delay stays in memory after its session has
 // expired, so parking it would let a node accept more locks than it can then hold.
 func (h *Holder) isPlain() bool {
-	return h.Mode == Exclusive && h.Hold == nil && h.Delay == 0 && !h.Kept && !h.Primary
+	return h.Mode == Exclusive && h.Hold == nil && h.Delay == 0 && !h.Cached && !h.Primary
 }
 
 // isQuiet reports whether the lock may be parked.

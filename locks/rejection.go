@@ -18,8 +18,8 @@ var (
 	ErrDeadlock  = errors.New("callers that wait for each other")
 )
 
-// Refusal is the error for a rejected claim. It says why the claim was rejected, and which session blocks it.
-type Refusal struct {
+// Rejection is the error for a rejected claim. It says why the claim was rejected, and which session blocks it.
+type Rejection struct {
 	Err      error // one of this package's Err values
 	Message  string
 	Name     Name
@@ -32,24 +32,24 @@ type Refusal struct {
 	// Number is the actual count, capacity or interval, and Limit is the allowed or requested value.
 	Number, Limit uint64
 
-	Circle []Link // for ErrDeadlock, the cycle from the claim's first lock to a lock that its caller holds
+	Cycle []Link // for ErrDeadlock, the cycle from the claim's first lock to a lock that its caller holds
 }
 
 // Error returns the message for the client.
-func (r *Refusal) Error() string { return r.Message }
+func (r *Rejection) Error() string { return r.Message }
 
 // Unwrap returns the kind of rejection, such as ErrHeld.
-func (r *Refusal) Unwrap() error { return r.Err }
+func (r *Rejection) Unwrap() error { return r.Err }
 
 // checkRequest returns the reason for rejecting a request, or nil if the request is accepted. If yields is true, a try-lock is
 // queued instead of rejected.
 func (t *Table) checkRequest(q Request, yields bool) error {
 	if n := int(t.bySession[q.ID.Session].count); n >= t.limits.ClaimsOfSession {
-		return &Refusal{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
+		return &Rejection{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
 			Message: fmt.Sprintf("session %d has %d claims, which is the limit", q.ID.Session, n)}
 	}
 	if t.claimCount() >= t.limits.Claims {
-		return &Refusal{Err: ErrTooMany, Number: uint64(t.claimCount()), Limit: uint64(t.limits.Claims),
+		return &Rejection{Err: ErrTooMany, Number: uint64(t.claimCount()), Limit: uint64(t.limits.Claims),
 			Message: fmt.Sprintf("the cell has %d claims, which is the limit", t.claimCount())}
 	}
 	for _, it := range q.Items {
@@ -93,8 +93,8 @@ func (t *Table) Free(q *Request) bool {
 }
 
 // newDeadlockError returns the rejection for a claim that would close the given cycle.
-func newDeadlockError(cycle []Link) *Refusal {
-	r := &Refusal{Err: ErrDeadlock, Name: cycle[0].Name, Message: "deadlock:", Circle: cycle}
+func newDeadlockError(cycle []Link) *Rejection {
+	r := &Rejection{Err: ErrDeadlock, Name: cycle[0].Name, Message: "deadlock:", Cycle: cycle}
 	for i, l := range cycle {
 		if i > 0 {
 			r.Message += " ->"
@@ -104,8 +104,8 @@ func newDeadlockError(cycle []Link) *Refusal {
 	return r
 }
 
-func (t *Table) newRejection(l *Lock, err error, what string) *Refusal {
-	r := &Refusal{Err: err, Name: l.Name, Position: l.Waiting() + 1}
+func (t *Table) newRejection(l *Lock, err error, what string) *Rejection {
+	r := &Rejection{Err: err, Name: l.Name, Position: l.Waiting() + 1}
 	if len(l.holders) > 0 {
 		c := l.holders[0].claim
 		r.Holder, r.Token, r.Since, r.Labels = c.ID.Session, c.Token, c.Since, c.Labels

@@ -152,7 +152,7 @@ func (t *Table) Capacity(n Name) uint32 {
 // RejectedWaiter is a waiting claim that a resize has ended.
 type RejectedWaiter struct {
 	Claim *Claim
-	Err   *Refusal
+	Err   *Rejection
 }
 
 // Resize sets the capacity of a semaphore, and grants the waiters that now fit. Holders keep their permits, even if they exceed
@@ -165,7 +165,7 @@ func (t *Table) Resize(at Step, n Name, capacity uint32) ([]RejectedWaiter, erro
 	case previous == 0 && l != nil && len(l.holders) > 0:
 		return nil, t.newRejection(l, ErrCapacity, "is not a semaphore")
 	case !known && len(t.resizes) >= MaxResizes:
-		return nil, &Refusal{Err: ErrTooMany, Name: n, Number: MaxResizes, Limit: MaxResizes,
+		return nil, &Rejection{Err: ErrTooMany, Name: n, Number: MaxResizes, Limit: MaxResizes,
 			Message: fmt.Sprintf("the cell has %d resized semaphores, which is the limit: forget a resize that is no longer needed",
 				MaxResizes)}
 	case !known && previous != 0:
@@ -260,7 +260,7 @@ func (t *Table) checkResizedItems(items []Item) error {
 		switch r, ok := t.resizes[it.Name]; {
 		case !ok:
 		case !r.accepts(it.Capacity):
-			return &Refusal{Err: ErrCapacity, Name: it.Name, Number: uint64(r.Capacity), Limit: uint64(it.Capacity),
+			return &Rejection{Err: ErrCapacity, Name: it.Name, Number: uint64(r.Capacity), Limit: uint64(it.Capacity),
 				Message: fmt.Sprintf("semaphore %q was resized to a capacity of %d, not %d", it.Name, r.Capacity, it.Capacity)}
 		case it.Permits > r.Capacity:
 			return newOversizedError(it, r.Capacity)
@@ -269,8 +269,8 @@ func (t *Table) checkResizedItems(items []Item) error {
 	return nil
 }
 
-func newOversizedError(it Item, capacity uint32) *Refusal {
-	return &Refusal{Err: ErrOversized, Name: it.Name, Number: uint64(capacity), Limit: uint64(it.Permits),
+func newOversizedError(it Item, capacity uint32) *Rejection {
+	return &Rejection{Err: ErrOversized, Name: it.Name, Number: uint64(capacity), Limit: uint64(it.Permits),
 		Message: fmt.Sprintf("semaphore %q was resized to a capacity of %d, which is less than the %d requested permits",
 			it.Name, capacity, it.Permits)}
 }

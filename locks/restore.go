@@ -85,7 +85,7 @@ func newStoredClaim(l *Lock, h *Holder) *Claim {
 		ID: h.Claim, Order: h.Order, Labels: h.Labels, Value: h.Value, Delay: h.Delay, Hold: h.Hold,
 		Token: h.Token, Revision: h.Revision, Since: h.Since, Predecessor: h.Predecessor, heapIndex: -1,
 	}
-	if h.Kept {
+	if h.Cached {
 		c.flags = hasTokenBlock
 	}
 	if h.Primary {
@@ -140,8 +140,8 @@ func (r *Restorer) Finish(order uint64) error {
 	}
 	var several []*Lock
 	for _, c := range r.held {
-		if c.Hold != nil && c.Hold.Most > 0 {
-			c.Deadline = c.Hold.Began + c.Hold.Most
+		if c.Hold != nil && c.Hold.Max > 0 {
+			c.Deadline = c.Hold.Began + c.Hold.Max
 			t.deadlines.Push(c)
 		}
 		for i := range c.parts {

@@ -88,7 +88,7 @@ func (s *script) runDirective(d *datadriven.TestData) string {
 		q := Request{
 			ID:   ClaimID{sessions.ID(number(0)), sessions.Sequence(number(1))},
 			Wait: sessions.Duration(options["wait"]), Delay: sessions.Duration(options["delay"]),
-			Least: sessions.Duration(options["least"]), Most: sessions.Duration(options["most"]),
+			Min: sessions.Duration(options["least"]), Max: sessions.Duration(options["most"]),
 		}
 		if t := Token(options["under"]); t != 0 {
 			q.Under = []Token{t}

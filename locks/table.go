@@ -108,13 +108,13 @@ type Request struct {
 	Items  []Item
 	Any    bool    // request whichever item is free first, instead of all items
 	Under  []Token // the grants that the caller holds while it waits
-	Keep   bool    // the client wants to cache the lock between uses; only with one item, and without Any
+	Cache  bool    // the client wants to cache the lock between uses; only with one item, and without Any
 	Try    bool
 	Wait   sessions.Duration // how long to wait for the grant; 0 for no timeout
 	Delay  sessions.Duration
 	Labels sessions.Labels
-	Least  sessions.Duration // minimum hold time, see Hold; 0 for none
-	Most   sessions.Duration // maximum hold time, see Hold; 0 for none
+	Min    sessions.Duration // minimum hold time, see Hold; 0 for none
+	Max    sessions.Duration // maximum hold time, see Hold; 0 for none
 	Value  string
 	Rank   int64 // queue priority: a lower rank goes first; plain locks use 0, which gives FIFO order
 
@@ -125,7 +125,7 @@ type Request struct {
 	Level5 bool
 }
 
-// Claim processes a lock request, which is granted at once, queued, or rejected with a [Refusal]. The ID must not be in use.
+// Claim processes a lock request, which is granted at once, queued, or rejected with a [Rejection]. The ID must not be in use.
 func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 	q.Level5 = at.Level5
 	if err := t.checkResizedItems(q.Items); err != nil {
@@ -135,7 +135,7 @@ func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 		t.narrowToFreeLock(&q)
 	}
 	var m claimFlags
-	if q.Keep {
+	if q.Cache {
 		m |= wantsTokenBlock
 	}
 	if t.ShouldQueueTry(&q) {
@@ -144,8 +144,8 @@ func (t *Table) Claim(at Step, q Request) (*Claim, error) {
 	if err := t.checkRequest(q, m&queuedTry != 0); err != nil {
 		return nil, err
 	}
-	if circle := t.findCycle(at, &q); circle != nil {
-		return nil, newDeadlockError(circle)
+	if cycle := t.findCycle(at, &q); cycle != nil {
+		return nil, newDeadlockError(cycle)
 	}
 	passes := at.Level5 && len(q.Under) > 0
 	free, grace := passes && t.Free(&q), t.gracePeriodFor(at, &q)

@@ -47,8 +47,8 @@ func (h *Host) Moved(nodes []AdvertisedAddress) error {
 	return nil
 }
 
-// Whereabouts returns the addresses that other nodes have advertised, so that the caller can pass them on.
-func (h *Host) Whereabouts() []AdvertisedAddress {
+// PeerAddresses returns the addresses that other nodes have advertised, so that the caller can pass them on.
+func (h *Host) PeerAddresses() []AdvertisedAddress {
 	var list []AdvertisedAddress
 	for _, id := range h.registry.nodesWithAddress() {
 		if w := h.registry.addressOf(id); w.StartCount > 0 && !h.Removed(id) {

@@ -21,14 +21,14 @@ type GroupConfig struct {
 	// starts when all of these members have responded; see bootstrap.go. Initial is ignored if the group has data. If Initial is
 	// empty, this node was added to a running group and waits for the leader.
 	Initial []Member
-	// FoundWithout lists initial members that are lost. Bootstrap does not wait for their responses, but they remain members.
-	FoundWithout []NodeID
+	// BootstrapWithout lists initial members that are lost. Bootstrap does not wait for their responses, but they remain members.
+	BootstrapWithout []NodeID
 	// Listed holds the nodes named in the configuration, even if this node has joined an existing group.
 	Listed []Member
-	// Stay is the incarnation number of the replica in [Incarnations]. It is nonzero for a managed group, which is a group whose
+	// Incarnation is the incarnation number of the replica in [Incarnations]. It is nonzero for a managed group, which is a group whose
 	// placement another group decides. The members of a managed group have replica IDs (see [ReplicaID]). A managed group starts
 	// with Initial without probing, and its failure does not stop the node.
-	Stay uint16
+	Incarnation uint16
 	// First is the initial state of a managed group. If First is nil, the group starts with an empty state machine.
 	First *FirstState
 	// Machine is the state machine that the group replicates.

@@ -27,8 +27,8 @@ func newGroup(h *Host, cfg GroupConfig) *Group {
 		snapshotSlot:      make(chan struct{}, 1),
 	}
 	g.self = h.cfg.Identity.Node
-	if cfg.Stay != 0 {
-		g.self = ReplicaID(g.self, cfg.Stay)
+	if cfg.Incarnation != 0 {
+		g.self = ReplicaID(g.self, cfg.Incarnation)
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.inbox.signal = g.Wake
@@ -37,7 +37,7 @@ func newGroup(h *Host, cfg GroupConfig) *Group {
 
 // prepareBootstrap creates the bootstrapper if the group must probe other nodes before its replica can start.
 func (g *Group) prepareBootstrap() error {
-	if g.cfg.Stay != 0 {
+	if g.cfg.Incarnation != 0 {
 		return nil
 	}
 	h := g.host
@@ -110,7 +110,7 @@ func (g *Group) bootstrap() {
 func (g *Group) replicaConfig() ReplicaConfig {
 	h := g.host
 	var outbox Outbox = hostOutbox{h, g.id}
-	if g.cfg.Stay != 0 {
+	if g.cfg.Incarnation != 0 {
 		outbox = incarnationOutbox{g}
 	}
 	return ReplicaConfig{
@@ -159,7 +159,7 @@ func (h *Host) Asked(group GroupID, from NodeID, directoryID uint64, b []byte) (
 	switch g := h.Group(group); {
 	case q.Process != nil:
 		a.Duplicate = h.duplicateOf(from, directoryID, *q.Process)
-	case g == nil || g.cfg.Stay != 0:
+	case g == nil || g.cfg.Incarnation != 0:
 	case q.Invite != nil:
 		a = h.handleInvite(g, q.Invite)
 	case g.replicaOpen.Load():

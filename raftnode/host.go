@@ -163,7 +163,7 @@ func (h *Host) StartGroup(cfg GroupConfig) (*Group, error) {
 	if g.bootstrapper != nil {
 		g.workers.Go(g.bootstrap)
 	}
-	if cfg.Stay == 0 {
+	if cfg.Incarnation == 0 {
 		g.workers.Go(g.monitor)
 	}
 	go g.run() // Stop waits for this goroutine
@@ -195,7 +195,7 @@ func (h *Host) reserveGroup(g *Group) error {
 		}
 	}
 	g.hadData = h.dir.cellInitialized(g.cell)
-	if g.cfg.Stay != 0 {
+	if g.cfg.Incarnation != 0 {
 		var err error
 		g.hadData, err = h.Incarnations().checkStartable(g.cfg)
 		if err != nil {
@@ -244,9 +244,9 @@ func (h *Host) Floor() int { return h.dir.minLevel() }
 // RaiseFloor durably records that only binaries that support the given feature level may open the data directory.
 func (h *Host) RaiseFloor(level int) error { return h.dir.raiseMinLevel(level) }
 
-// Distrust stops the node because its state differed from the majority's at the given log index. The data directory cannot be
+// StopDiverged stops the node because its state differed from the majority's at the given log index. The data directory cannot be
 // opened again.
-func (h *Host) Distrust(index uint64) { h.fail(h.dir.markDiverged(index)) }
+func (h *Host) StopDiverged(index uint64) { h.fail(h.dir.markDiverged(index)) }
 
 // Close stops all groups and the transport, and unlocks the data directory.
 func (h *Host) Close() error {
@@ -279,7 +279,7 @@ func (h *Host) runningGroups() []*Group {
 // membersChanged records the members of a group. The first non-empty membership means that the group has data on this node,
 // which the host records durably before the replica sends any vote or acknowledgement.
 func (h *Host) membersChanged(g *Group, members []Member, removed []NodeID) {
-	if g.cfg.Stay != 0 {
+	if g.cfg.Incarnation != 0 {
 		g.incarnationMembersChanged(members, removed)
 		return
 	}

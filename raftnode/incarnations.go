@@ -166,10 +166,10 @@ func (s Incarnations) updateIdentity(f func(*storedIdentity) error) error {
 // has had data.
 func (s Incarnations) checkStartable(cfg GroupConfig) (begun bool, err error) {
 	switch x, ok := s.find(cfg.ID); {
-	case !ok || x.Cell != cfg.Cell || x.Number != cfg.Stay || x.Condemned:
+	case !ok || x.Cell != cfg.Cell || x.Number != cfg.Incarnation || x.Condemned:
 		return false, fmt.Errorf(
 			"raftnode: this node does not have replica %d of Raft group %v (cell %q): it was never created here, or was removed",
-			cfg.Stay, cfg.ID, cfg.Cell)
+			cfg.Incarnation, cfg.ID, cfg.Cell)
 	case x.Differs != 0:
 		return false, fmt.Errorf("%w at entry %d", ErrStateDiverged, x.Differs)
 	default:
@@ -221,7 +221,7 @@ func (g *Group) StopDiverged(index uint64) {
 // recoverPanic turns a panic in a managed group into an error that stops only that group. Otherwise one bad entry would
 // repeatedly crash every process that applies it, with all other groups in the process. It must be called with defer.
 func (g *Group) recoverPanic(err *error) {
-	if g.cfg.Stay == 0 {
+	if g.cfg.Incarnation == 0 {
 		return
 	}
 	p := recover()

@@ -29,7 +29,7 @@ type Machine interface {
 	// advance Applied. The entries slice must not be retained after the call, but Data may be.
 	//
 	// A committed entry cannot be rejected. An error, for example for an entry from a newer release, stops the replica, which
-	// applies the entry again after a restart. A panic ends the process, except in a managed group (see GroupConfig.Stay), where
+	// applies the entry again after a restart. A panic ends the process, except in a managed group (see GroupConfig.Incarnation), where
 	// it stops only the replica.
 	Apply(entries []Entry) error
 

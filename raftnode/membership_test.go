@@ -88,8 +88,8 @@ func TestConfigBuiltFromConfStateMatchesRaftConfchangeRestore(t *testing.T) {
 		cs.AutoLeave = new(bool)
 		if joint := take("leaving", 0, 2); len(joint) > 0 {
 			// Some voters remain voters, and an outgoing voter may become a learner.
-			stay := rapid.IntRange(0, len(cs.Voters)).Draw(t, "stay")
-			cs.VotersOutgoing = append(slices.Clone(cs.Voters[:stay]), joint...)
+			incarnation := rapid.IntRange(0, len(cs.Voters)).Draw(t, "stay")
+			cs.VotersOutgoing = append(slices.Clone(cs.Voters[:incarnation]), joint...)
 			if rapid.Bool().Draw(t, "demoted") {
 				cs.LearnersNext = joint[:1]
 			}

@@ -145,7 +145,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 				continue
 			}
 			defect := !errors.Is(err, errNotMember) // A correct peer can cause errNotMember during a membership change.
-			if counted := n.replica.invalidMessages > before.Refused; counted != defect {
+			if counted := n.replica.invalidMessages > before.Rejected; counted != defect {
 				t.Errorf("%s: the replica's counter of invalid messages increased: got %t, want %t", name, counted, defect)
 			}
 		}

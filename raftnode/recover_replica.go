@@ -16,10 +16,10 @@ func (s StoppedReplica) Recover(index, term uint64, state SnapshotSource, unknow
 		return err
 	}
 	defer lock.Close()
-	if stay, err := FindIncarnation(s.dir, s.Stay.Cell); err != nil || id != s.Identity || stay != s.Stay {
+	if incarnation, err := FindIncarnation(s.dir, s.Incarnation.Cell); err != nil || id != s.Identity || incarnation != s.Incarnation {
 		return fmt.Errorf("%w: %s was changed during the recovery: run the command again", ErrWrongDir, s.dir)
 	}
-	self := ReplicaID(id.Node, s.Stay.Number)
+	self := ReplicaID(id.Node, s.Incarnation.Number)
 	next, err := newMembership([]Member{{ID: self, Name: id.Name}})
 	if err != nil {
 		return err
@@ -34,8 +34,8 @@ func (s StoppedReplica) Recover(index, term uint64, state SnapshotSource, unknow
 		Identity: id,
 		FS:       disk.OS{},
 		Dir:      s.dir,
-		Group:    s.Stay.Group,
-		Cell:     s.Stay.Cell,
+		Group:    s.Incarnation.Group,
+		Cell:     s.Incarnation.Cell,
 		Index:    index,
 		Term:     term,
 		State:    state,
@@ -45,5 +45,5 @@ func (s StoppedReplica) Recover(index, term uint64, state SnapshotSource, unknow
 
 // WasRemoved reports whether the replica has applied its own removal from the group.
 func (s StoppedReplica) WasRemoved() bool {
-	return s.members.wasRemoved(ReplicaID(s.Identity.Node, s.Stay.Number))
+	return s.members.wasRemoved(ReplicaID(s.Identity.Node, s.Incarnation.Number))
 }

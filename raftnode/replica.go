@@ -290,8 +290,8 @@ type Status struct {
 	Followers []FollowerStatus
 	// Reads is the number of waiting reads.
 	Reads int
-	// Refused counts invalid messages of peers.
-	Refused uint64
+	// Rejected counts invalid messages of peers.
+	Rejected uint64
 	// Full counts the proposal batches that were dropped because of Tuning.MaxUncommitted.
 	Full uint64
 	// Late counts turns that were late by more than an election timeout.
@@ -331,7 +331,7 @@ func (r *Replica) Status() Status {
 		Voters:   nodeIDs(r.applied.members.conf.GetVoters()),
 		Outgoing: nodeIDs(r.applied.members.conf.GetVotersOutgoing()),
 		Reads:    r.reads.count(),
-		Refused:  r.invalidMessages,
+		Rejected: r.invalidMessages,
 		Full:     r.droppedBatches,
 		Late:     r.lateTurns,
 		Log:      r.log.disk.Stats(),

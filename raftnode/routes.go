@@ -54,10 +54,11 @@ func (h *Host) indexNodeIDs(others map[NodeID][]string) {
 
 // route returns the group ID and node ID with which the transport addresses a message to a member.
 func (g *Group) route(to NodeID) (GroupID, NodeID) {
-	if g.cfg.Stay == 0 {
+	if g.cfg.Incarnation == 0 {
 		return g.id, to
 	}
-	return incarnationFlag | g.id<<(2*incarnationBits) | GroupID(g.cfg.Stay)<<incarnationBits | GroupID(to.Incarnation()), g.host.NodeOf(to)
+	incarnations := GroupID(g.cfg.Incarnation)<<incarnationBits | GroupID(to.Incarnation())
+	return incarnationFlag | g.id<<(2*incarnationBits) | incarnations, g.host.NodeOf(to)
 }
 
 // roundTripMeter is a Transport that measures the distance to its peers.
@@ -95,7 +96,7 @@ func (h *Host) resolveRoute(group GroupID, other NodeID, localIncarnation, remot
 	} else {
 		group, other = group>>(2*incarnationBits)&maxIncarnationGroupID, ReplicaID(other, remoteIncarnation)
 	}
-	if g := h.Group(group); g != nil && g.cfg.Stay == localIncarnation {
+	if g := h.Group(group); g != nil && g.cfg.Incarnation == localIncarnation {
 		return g, other
 	}
 	return nil, 0
@@ -103,14 +104,14 @@ func (h *Host) resolveRoute(group GroupID, other NodeID, localIncarnation, remot
 
 // restoreReplicaIDs replaces the node IDs in an incoming message of a managed group with replica IDs.
 func (g *Group) restoreReplicaIDs(from NodeID, m *raftpb.Message) {
-	if g.cfg.Stay != 0 {
+	if g.cfg.Incarnation != 0 {
 		m.From, m.To = new(uint64(from)), new(uint64(g.self))
 	}
 }
 
 // memberIDsOnNode returns the IDs of the group's members that run on the given node.
 func (g *Group) memberIDsOnNode(node NodeID) (list []NodeID) {
-	if g.cfg.Stay == 0 {
+	if g.cfg.Incarnation == 0 {
 		return []NodeID{node}
 	}
 	for _, m := range g.Status().Members {

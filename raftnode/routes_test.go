@@ -12,11 +12,11 @@ import (
 // unchanged, and only at the incarnation that it is addressed to.
 func TestMessageReachesAddressedReplicaButNotItsRecreatedSuccessor(t *testing.T) {
 	const a, b NodeID = 0xa0001234, 0xb0005678
-	replicaOn := func(node, other NodeID, stay uint16) *Group {
+	replicaOn := func(node, other NodeID, incarnation uint16) *Group {
 		h := &Host{cfg: HostConfig{Identity: Identity{Node: node}}, groups: map[GroupID]*Group{}}
 		h.indexNodeIDs(map[NodeID][]string{other: nil})
 		h.groups[maxIncarnationGroupID] = &Group{
-			id: maxIncarnationGroupID, host: h, self: ReplicaID(node, stay), cfg: GroupConfig{Stay: stay},
+			id: maxIncarnationGroupID, host: h, self: ReplicaID(node, incarnation), cfg: GroupConfig{Incarnation: incarnation},
 		}
 		return h.groups[maxIncarnationGroupID]
 	}

@@ -22,7 +22,7 @@ const splitCheckTimeout = 5 * time.Second
 func (g *Group) checkNoSeparateCluster() error {
 	self := g.host.cfg.Identity
 	members := g.Status().Members
-	if g.bootstrapper != nil || g.cfg.Stay != 0 || len(members) != 1 || members[0].ID != self.Node {
+	if g.bootstrapper != nil || g.cfg.Incarnation != 0 || len(members) != 1 || members[0].ID != self.Node {
 		return nil
 	}
 	others := slices.DeleteFunc(slices.Clone(g.cfg.Listed), func(m Member) bool { return m.Name == self.Name })

@@ -24,8 +24,8 @@ func ReadStopped(dir string, group GroupID, cell string, machine Machine) (id Id
 type StoppedReplica struct {
 	// Identity identifies the stopped node.
 	Identity Identity
-	// Stay is the entry of the replica in [Incarnations]. It is zero for the node's first group.
-	Stay Incarnation
+	// Incarnation is the entry of the replica in [Incarnations]. It is zero for the node's first group.
+	Incarnation Incarnation
 
 	dir     string
 	members membership
@@ -54,11 +54,11 @@ func readStopped(dir string, group GroupID, cell string, machine Machine) (s Sto
 	defer lock.Close()
 	self := id.Node
 	if group == 0 {
-		s.Stay, err = findIncarnation(filesystem, dir, cell)
+		s.Incarnation, err = findIncarnation(filesystem, dir, cell)
 		if err != nil {
 			return s, err
 		}
-		group, self = s.Stay.Group, ReplicaID(self, s.Stay.Number)
+		group, self = s.Incarnation.Group, ReplicaID(self, s.Incarnation.Number)
 	}
 	r, err := NewReplica(ReplicaConfig{
 		Cluster: id.Cluster, Group: group, Node: self, FS: filesystem, Dir: path.Join(dir, cellsDir, cell), Begun: true,

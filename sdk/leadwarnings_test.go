@@ -68,13 +68,13 @@ func TestLeadLogsLastingProblemsAtLowRateByDefault(t *testing.T) {
 	for want, s := range map[string]leadScenario{
 		"wrong password": {fn: failAtOnce},
 		"no permission": {fn: workUntilStopped, fault: func(n *memcell.Node) {
-			memcell.Fail[*api.CampaignRequest](n, memcell.Refuse(api.Code_PERMISSION_DENIED, "no permission"))
+			memcell.Fail[*api.CampaignRequest](n, memcell.Reject(api.Code_PERMISSION_DENIED, "no permission"))
 		}},
 		"any other error": {fn: workUntilStopped, fault: func(n *memcell.Node) {
-			memcell.Fail[*api.CampaignRequest](n, memcell.Refuse(api.Code_NOT_ENABLED, "any other error"))
+			memcell.Fail[*api.CampaignRequest](n, memcell.Reject(api.Code_NOT_ENABLED, "any other error"))
 		}},
 		"node:1":          {fn: workUntilStopped, fault: func(n *memcell.Node) { time.AfterFunc(time.Second, func() { n.Down(true) }) }},
-		"cannot campaign": {fn: workUntilStopped, fault: func(n *memcell.Node) { n.FailAll(memcell.Refuse(api.Code_NO_LEADER, "")) }},
+		"cannot campaign": {fn: workUntilStopped, fault: func(n *memcell.Node) { n.FailAll(memcell.Reject(api.Code_NO_LEADER, "")) }},
 		"no database": {fn: workUntilStopped, options: []sdk.CampaignOption{
 			sdk.WithHealthCheck(sdk.HealthCheck{Check: func(context.Context) error { return errors.New("no database") }}),
 		}},

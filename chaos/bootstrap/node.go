@@ -71,7 +71,7 @@ func (x *node) startServer() {
 		return
 	}
 	server, err := inproc.Start(coordinator.Config{
-		Name: x.name, DataDir: "/data", InitialCluster: x.members, FoundWithout: x.bootstrapWithout, FS: x.disk, Version: "test",
+		Name: x.name, DataDir: "/data", InitialCluster: x.members, BootstrapWithout: x.bootstrapWithout, FS: x.disk, Version: "test",
 		ClientListener: clients, PeerListener: peers, DialPeer: h.Dial,
 		Log: x.log, LogLevel: zerolog.DebugLevel,
 		Limits: machine.Limits{Sessions: 10_000, Claims: 10_000, Waiters: 1000},

@@ -36,7 +36,7 @@ func (w *world) takeRandomAction() {
 		w.wallMillis -= w.rng.Int64N(100_000_000)
 	case k < 19 && w.oneIn(3):
 		w.countSituation("the directory is recovered in place")
-		if err := w.directory.Renew(machine.Renewal{Life: 1, Millis: w.wallMillis, Above: 1, InPlace: true}); err != nil {
+		if err := w.directory.Renew(machine.Renewal{CellIncarnation: 1, Millis: w.wallMillis, Above: 1, InPlace: true}); err != nil {
 			panic(err)
 		}
 		w.recordDirectoryVersion()
@@ -89,7 +89,7 @@ func (w *world) changeCell() {
 		op.Change, c.deleted = machine.DeleteCell, true
 	case k < 4 && !w.mayLose:
 		w.countSituation("a node gets a new copy")
-		op.Change, op.Stay = machine.CopyCell, row.Wanted[w.rng.IntN(len(row.Wanted))].Stay
+		op.Change, op.Incarnation = machine.CopyCell, row.Wanted[w.rng.IntN(len(row.Wanted))].Incarnation
 	case k < 6 && len(row.Leaving) > 0:
 		w.countSituation("a cell is moved back before it has moved")
 		op.On, c.previousNodes = c.previousNodes, row.On
@@ -129,9 +129,9 @@ func (w *world) loseReplicaOrNode(n *node) {
 func (w *world) repairFailedReplicas() {
 	for _, row := range w.latestDirectory().Cells {
 		failed := w.cells[raftnode.GroupID(row.Number)].failed
-		if failed != 0 && slices.ContainsFunc(row.Wanted, func(s machine.Seat) bool { return s.Stay == failed.Incarnation() }) {
+		if failed != 0 && slices.ContainsFunc(row.Wanted, func(s machine.Seat) bool { return s.Incarnation == failed.Incarnation() }) {
 			w.applyToDirectory(&machine.ChangeCell{
-				Change: machine.CopyCell, Name: row.Name, Number: row.Number, Stay: failed.Incarnation(),
+				Change: machine.CopyCell, Name: row.Name, Number: row.Number, Incarnation: failed.Incarnation(),
 			})
 		}
 	}

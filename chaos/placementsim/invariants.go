@@ -210,7 +210,7 @@ func (w *world) describeDivergence() string {
 		}
 		var wanted []raftnode.NodeID
 		for _, s := range row.Wanted {
-			wanted = append(wanted, raftnode.ReplicaID(raftnode.NodeID(s.Node), s.Stay))
+			wanted = append(wanted, raftnode.ReplicaID(raftnode.NodeID(s.Node), s.Incarnation))
 		}
 		slices.Sort(wanted)
 		for _, id := range wanted {

@@ -98,10 +98,10 @@ func (n *node) findReplica(group raftnode.GroupID) *replica {
 func (n *node) nextSteps() []placement.Step {
 	stays, seen := n.incarnations.List()
 	return placement.NextSteps(n.visibleDirectory(), placement.Node{
-		ID:      n.id,
-		Stays:   stays,
-		Seen:    seen,
-		Started: func(x raftnode.Incarnation) bool { return n.findReplica(x.Group) != nil },
+		ID:           n.id,
+		Incarnations: stays,
+		Seen:         seen,
+		Started:      func(x raftnode.Incarnation) bool { return n.findReplica(x.Group) != nil },
 	})
 }
 
@@ -142,7 +142,7 @@ func (n *node) reconcileReplicas() {
 				return
 			}
 			if err != nil {
-				w.failInvariant(invariantNoSpontaneousFailure, "%s, step %d of %+v: %v", n.name, step.Action, step.Stay, err)
+				w.failInvariant(invariantNoSpontaneousFailure, "%s, step %d of %+v: %v", n.name, step.Action, step.Incarnation, err)
 			}
 			again = again || (step.Action != placement.Gone && !w.faultOneIn(3))
 		}
@@ -150,7 +150,7 @@ func (n *node) reconcileReplicas() {
 }
 
 func (n *node) executeStep(step placement.Step) error {
-	x := step.Stay
+	x := step.Incarnation
 	n.w.tracef("%s: step %d of %+v", n.name, step.Action, x)
 	switch step.Action {
 	case placement.Add:
@@ -171,7 +171,7 @@ func (n *node) executeStep(step placement.Step) error {
 	case placement.RecordVersion:
 		return n.incarnations.RecordVersion(step.Version)
 	}
-	n.w.sendToDirectory(n, &machine.NoteSeat{Number: uint64(x.Group), Stay: x.Number, Gone: true})
+	n.w.sendToDirectory(n, &machine.NoteSeat{Number: uint64(x.Group), Incarnation: x.Number, Gone: true})
 	return nil
 }
 

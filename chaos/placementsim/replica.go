@@ -147,7 +147,7 @@ func (r *replica) actAsLeader() {
 	done := func(err error) {
 		r.reconfiguring = false
 		if err == nil && change.Left != 0 && r.n.up {
-			w.sendToDirectory(r.n, &machine.NoteSeat{Number: row.Number, Stay: change.Left})
+			w.sendToDirectory(r.n, &machine.NoteSeat{Number: row.Number, Incarnation: change.Left})
 		}
 	}
 	if change.HandOver {

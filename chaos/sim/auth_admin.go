@@ -54,7 +54,7 @@ func (g *authAdmin) applyChange() {
 		op.Changes = []rbac.Change{g.randomPermissionChange()}
 	}
 	n.calls = append(n.calls, func() {
-		command := machine.Command{Judged: n.cell.Machine().Rights().AuthRevision(), Op: op}
+		command := machine.Command{AuthRevision: n.cell.Machine().Rights().AuthRevision(), Op: op}
 		n.cell.SubmitCommand(n.clock.localTime(g.w.now), command, func(p machine.Reply, err error) {
 			if err == nil && p.Code == machine.OK {
 				applied, _ := n.cell.Applied()

@@ -22,7 +22,7 @@ func (c *client) addClaimOptions(op *machine.Acquire) {
 	case len(op.Items) > 1:
 		op.Any = c.withProbability(0.7)
 	case op.Items[0].Mode != locks.Permits:
-		op.Keep = true
+		op.Cache = true
 		if !isBreakable(op.Items) && c.withProbability(0.8) {
 			op.Items[0].Name = lockNames[c.id%len(lockNames)]
 		}

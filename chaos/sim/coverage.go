@@ -65,7 +65,7 @@ var (
 	memberReplaced           = coverage.Register("damaged member replaced by a new one")
 	removedStillRuns         = coverage.Register("removed member still runs")
 	cameBack                 = coverage.Register("node votes again with its next stay")
-	earlierStayHeard         = coverage.Register("message of an earlier stay arrived while the next one is a member")
+	earlierIncarnationHeard  = coverage.Register("message of an earlier stay arrived while the next one is a member")
 	snapshotTaken            = coverage.Register("snapshot taken")
 	snapshotWithImages       = coverage.Register("snapshot taken during writes, with before-images")
 	backupRestored           = coverage.Register("backup restored")

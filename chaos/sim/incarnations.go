@@ -80,7 +80,7 @@ func (n *node) replayLateMessages() {
 				return
 			}
 			if slices.ContainsFunc(m.receiver().replica.Status().Members, func(x raftnode.Member) bool { return x.ID == n.next.id }) {
-				w.cover(earlierStayHeard)
+				w.cover(earlierIncarnationHeard)
 			}
 			m.execute()
 		})

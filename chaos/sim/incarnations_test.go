@@ -21,7 +21,7 @@ func TestSimulationsWithRejoiningNodesViolateNoInvariant(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []coverage.Situation{cameBack, earlierStayHeard} {
+	for _, s := range []coverage.Situation{cameBack, earlierIncarnationHeard} {
 		t.Logf("%v: %d times", s, all.Situations[s])
 		if all.Situations[s] == 0 {
 			t.Errorf("no seed reached the situation %q, want at least one", s)

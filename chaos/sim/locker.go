@@ -146,7 +146,7 @@ func (c *client) handleGrant(g *machine.ClaimState) {
 	if known := c.w.witness.tokens.TokenOf(g.ID); known != g.Token {
 		c.w.fail(Tokens, "client %d received token %d for claim %v, which has token %d", c.id, g.Token, g.ID, known)
 	}
-	b := &belief{by: c, claim: g.ID.Sequence, token: g.Token, kept: g.Kept}
+	b := &belief{by: c, claim: g.ID.Sequence, token: g.Token, kept: g.Cached}
 	for _, it := range c.items {
 		if slices.Contains(g.Names, it.Name) {
 			b.items = append(b.items, it)

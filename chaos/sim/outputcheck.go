@@ -55,7 +55,7 @@ func withoutNodeNames(results []machine.Result) []machine.Result {
 	for i := range results {
 		audit := slices.Clone(results[i].Reply.Audit)
 		for j := range audit {
-			audit[j].Asker.Node = ""
+			audit[j].Sender.Node = ""
 		}
 		results[i].Reply.Audit = audit
 	}

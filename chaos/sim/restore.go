@@ -60,7 +60,8 @@ func (b *backup) checkRestore(w *world) error {
 		if err := m.Restore(bytes.NewReader(b.state), b.index, b.term); err != nil {
 			return fmt.Errorf("the backup cannot be loaded: %w", err)
 		}
-		if err := m.Renew(machine.Renewal{Life: i + 1, Millis: restoreDate + int64(w.now/time.Millisecond) + int64(i)}); err != nil {
+		renewal := machine.Renewal{CellIncarnation: i + 1, Millis: restoreDate + int64(w.now/time.Millisecond) + int64(i)}
+		if err := m.Renew(renewal); err != nil {
 			return fmt.Errorf("the backup cannot be renewed: %w", err)
 		}
 		if err := m.Check(); err != nil {
@@ -90,10 +91,10 @@ func (b *backup) checkRestore(w *world) error {
 func checkOldSessionRejected(m *machine.Machine, last sessions.ID) error {
 	open := &machine.OpenSession{TTL: 1000, Nonce: sessions.Nonce{1}}
 	entry := (&machine.Header{Level: m.Level()}).Append(nil)
-	entry = machine.Command{Origin: 1, Request: 1, Judged: m.Rights().AuthRevision(), Op: open}.Append(entry)
+	entry = machine.Command{Origin: 1, Request: 1, AuthRevision: m.Rights().AuthRevision(), Op: open}.Append(entry)
 	for i, id := range []sessions.ID{last, m.Sessions().Last() + 1} {
 		ask := &machine.Acquire{Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "after the restore"}}}
-		entry = machine.Command{Origin: 1, Request: uint64(i + 2), Judged: m.Rights().AuthRevision(), Op: ask}.Append(entry)
+		entry = machine.Command{Origin: 1, Request: uint64(i + 2), AuthRevision: m.Rights().AuthRevision(), Op: ask}.Append(entry)
 	}
 	index, term := m.Applied()
 	m.Begin()

@@ -48,9 +48,9 @@ func newServer(n *node) *server {
 	s.service = service.New(service.Config{
 		Cell: n.cell, CellName: "default", NodeName: memberOf(n.id).Name,
 		Now: func() time.Duration { return n.clock.localTime(n.w.now) }, Wall: n.wallMillis,
-		WatchStall: watchStall, CrowdedStay: 3 * time.Millisecond, Questions: 20,
+		WatchStall: watchStall, MaxTurnTime: 3 * time.Millisecond, Questions: 20,
 		Node: s, Peers: s, Secrets: s, Denials: s, Log: s,
-		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, Beyond: func(string, rbac.Resource) {},
+		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, OnQuotaExceeded: func(string, rbac.Resource) {},
 	})
 	return s
 }
@@ -141,8 +141,8 @@ func (s *server) ReadIndex(done func(error)) error {
 	return nil
 }
 
-// Follow implements [service.Node].
-func (s *server) Follow(*rbac.Table) uint64 { return s.opened }
+// PublishPermissions implements [service.Node].
+func (s *server) PublishPermissions(*rbac.Table) uint64 { return s.opened }
 
 // Panicked implements [service.Node].
 func (s *server) Panicked(p any, _ *service.Call) { s.n.w.fail(Panics, "%v\n%s", p, debug.Stack()) }
@@ -159,14 +159,14 @@ func (s *server) NotEnabled() *api.Error {
 
 // The service's remaining dependencies are not simulated.
 
-func (s *server) Stopping() bool                                { return false }
-func (s *server) Show()                                         {}
-func (s *server) Look(_ service.Caller, then func([]*api.Look)) { then(nil) }
-func (s *server) Warn(string, ...any)                           {}
-func (s *server) Hint() *api.LeaderHint                         { return nil }
-func (s *server) Refuses(machine.Op) *api.Error                 { return nil }
-func (s *server) Random([]byte)                                 {}
-func (s *server) Note(bool, string, string, string, string)     {}
+func (s *server) Stopping() bool                                    { return false }
+func (s *server) PublishRevision()                                  {}
+func (s *server) Warnings(_ service.Caller, then func([]*api.Look)) { then(nil) }
+func (s *server) Warn(string, ...any)                               {}
+func (s *server) Hint() *api.LeaderHint                             { return nil }
+func (s *server) Rejects(machine.Op) *api.Error                     { return nil }
+func (s *server) Random([]byte)                                     {}
+func (s *server) Note(bool, string, string, string, string)         {}
 
 // caller is an identity whose credential is valid unless it is blocked.
 type caller struct {
@@ -185,7 +185,7 @@ func (c *caller) Under(t *rbac.Table, _ int64) *service.Standing {
 	if c.standing == nil || c.by != t {
 		s := &service.Standing{Identity: c.name, Shows: true}
 		if t.Mode() != rbac.Off && t.Blocked(c.name) {
-			s.Identity, s.Refusal = rbac.Anonymous, apierror.Unauthenticated("%s is blocked", c.name)
+			s.Identity, s.Rejection = rbac.Anonymous, apierror.Unauthenticated("%s is blocked", c.name)
 		}
 		s.Held = t.EffectivePermissions(s.Identity)
 		c.by, c.standing = t, s

@@ -39,7 +39,7 @@ func requestOf(op machine.Op) (kind string, request any) {
 			WaitMs:      o.Wait,
 			LockDelayMs: o.Delay,
 			Any:         o.Any,
-			Keep:        o.Keep,
+			Keep:        o.Cache,
 		}
 		for _, it := range o.Items {
 			q.Items = append(q.Items, &api.ClaimItem{
@@ -203,7 +203,7 @@ func claimID(session, sequence uint64) locks.ClaimID {
 
 func claimOf(r *api.AcquireResponse) *machine.ClaimState {
 	d := &machine.ClaimState{
-		ID: claimID(r.Session, r.Sequence), Granted: r.State == api.ClaimState_CLAIM_GRANTED, Kept: r.Tokens > 1,
+		ID: claimID(r.Session, r.Sequence), Granted: r.State == api.ClaimState_CLAIM_GRANTED, Cached: r.Tokens > 1,
 		Token: locks.Token(r.Token), Revision: r.Revision,
 	}
 	for _, n := range r.Names {

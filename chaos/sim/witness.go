@@ -174,8 +174,8 @@ func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 		by := ""
 		if o, ok := c.Op.(*machine.OpenSession); ok {
 			by = o.Opener
-		} else if c.Asker != nil {
-			by = c.Asker.Identity
+		} else if c.Sender != nil {
+			by = c.Sender.Identity
 		}
 		decoded = append(decoded, invariants.Command{Origin: c.Origin, Op: c.Op, Identity: by})
 	}
@@ -187,7 +187,7 @@ func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 func (x *witness) stateChecksum(m *machine.Machine) uint64 {
 	h := m.Chain()
 	for _, v := range [...]uint64{
-		uint64(m.Level()), m.Life(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(),
+		uint64(m.Level()), m.CellIncarnation(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(),
 		uint64(m.Locks().Len()), uint64(m.Locks().Locked()),
 		uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes()),
 	} {

@@ -189,7 +189,7 @@ func (t *entryTimer) nextHeader(now time.Duration) machine.Header {
 	}
 	slices.Sort(t.sessionIDBuf)
 	for _, id := range t.sessionIDBuf[:min(len(t.sessionIDBuf), maxKeepAlivesPerEntry)] {
-		h.Heard = append(h.Heard, machine.KeepAlive{Session: id, Number: t.keepAlives[id]})
+		h.KeepAlives = append(h.KeepAlives, machine.KeepAlive{Session: id, Number: t.keepAlives[id]})
 		delete(t.keepAlives, id)
 	}
 	t.keepAlivesWaiting = t.keepAlivesWaiting && len(t.keepAlives) > 0

@@ -4,7 +4,7 @@ import "github.com/conch-lock/conch/coordinator/machine"
 
 // SetDisksFull is called by the leader's replica before Propose. While full is set, the logs have only their reserve left, and
 // Propose returns only keep-alives and the commands that may use the reserve. All other commands go back to the nodes that submitted
-// them, which dispatch them again unless [Config.Refuses] ends them.
+// them, which dispatch them again unless [Config.Rejects] ends them.
 func (c *Cell) SetDisksFull(full bool) { c.disksFull = full }
 
 // mayUseReserve reports whether a command is proposed while the disks are full. Besides releases, these are two small commands: a
@@ -41,10 +41,10 @@ func (c *Cell) returnDeferrable() (returned bool) {
 	return returned || len(expensive) > 0
 }
 
-// refusal returns the reason why a held request must not be dispatched again, or nil.
-func (c *Cell) refusal(op machine.Op) error {
-	if c.cfg.Refuses == nil || mayUseReserve(op) {
+// rejection returns the reason why a held request must not be dispatched again, or nil.
+func (c *Cell) rejection(op machine.Op) error {
+	if c.cfg.Rejects == nil || mayUseReserve(op) {
 		return nil
 	}
-	return c.cfg.Refuses(op)
+	return c.cfg.Rejects(op)
 }

@@ -13,7 +13,7 @@ import (
 // waiting commands are either rejected on the nodes that received them, or applied once there is space.
 func TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace(t *testing.T) {
 	var refusal error
-	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return refusal } })
+	c := newCluster(t, 2, func(cfg *Config) { cfg.Rejects = func(machine.Op) error { return refusal } })
 	c.electLeader(1)
 	turns := func() {
 		for range 3 {
@@ -47,7 +47,7 @@ func TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace(t *testing.T) {
 // TestFullDisksRejectWritesButAllowAuditAndLoginCommands checks that full disks block none of the commands that a backup, a
 // membership change or a login waits for.
 func TestFullDisksRejectWritesButAllowAuditAndLoginCommands(t *testing.T) {
-	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
+	c := newCluster(t, 2, func(cfg *Config) { cfg.Rejects = func(machine.Op) error { return errors.New("no space") } })
 	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)
 	for _, op := range []machine.Op{

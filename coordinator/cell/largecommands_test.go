@@ -52,7 +52,7 @@ func (c *largeWriteCluster) expectProposals(t *testing.T, want string) [][]byte 
 			t.Fatal(err)
 		}
 		var parts []string
-		if len(header.Heard) > 0 {
+		if len(header.KeepAlives) > 0 {
 			parts = append(parts, "keep-alive")
 		}
 		if len(commands) > slowlink.LargeCommandBytes {

@@ -115,7 +115,7 @@ func TestEntriesStayWithinSizeLimitDespiteManyKeepAlives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		heard += len(h.Heard)
+		heard += len(h.KeepAlives)
 	}
 	if heard != machine.MaxKeepAlives {
 		t.Fatalf("the second proposal has %d keep-alives, want %d", heard, machine.MaxKeepAlives)

@@ -88,7 +88,7 @@ func TestProviderOutageIsNotTreatedAsRejectedRefreshToken(t *testing.T) {
 			_, _ = io.WriteString(w, `{"error": "`+x.code+`"}`)
 		}
 		p.Unlock()
-		if _, err := renewals.Renew(t.Context(), issuer, "first"); err == nil || errors.As(err, new(*Refusal)) != x.rejected {
+		if _, err := renewals.Renew(t.Context(), issuer, "first"); err == nil || errors.As(err, new(*Rejection)) != x.rejected {
 			t.Errorf("Renew with the provider's error %s returned the error %v (%[2]T), want %s",
 				x.code, err, map[bool]string{true: "a *Refusal", false: "an error other than *Refusal"}[x.rejected])
 		}

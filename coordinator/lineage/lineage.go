@@ -21,7 +21,7 @@ type Lineage struct {
 
 // Of returns the lineage of a state.
 func Of(m *machine.Machine) Lineage {
-	l := Lineage{Incarnation: m.Life()}
+	l := Lineage{Incarnation: m.CellIncarnation()}
 	m.Audit("", func(_ string, e *machine.AuditEvent) bool {
 		l.OldestEventMillis = e.Millis
 		return e.Millis == 0 // the initial state of a cell has no wall time yet

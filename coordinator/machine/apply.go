@@ -47,9 +47,9 @@ func (m *Machine) advanceTime(h *Header) {
 		next, rows := m.rights.SetBack(m.wallMillis)
 		m.replaceRights(next, rows, nil)
 	}
-	m.out.Events = slices.Grow(m.out.Events, len(h.Heard))
+	m.out.Events = slices.Grow(m.out.Events, len(h.KeepAlives))
 	open, revision := m.sessions, m.store.Revision()
-	for _, x := range h.Heard {
+	for _, x := range h.KeepAlives {
 		e := Event{Kind: SessionOver, Session: x.Session, Revision: revision}
 		if open.RecordKeepAlive(x.Session, m.now) {
 			e.Kind, e.Number = Alive, x.Number
@@ -105,9 +105,9 @@ func (m *Machine) applyCommand(data []byte) error {
 	} else if id := m.findForeignSession(&c); id != 0 {
 		p = errorReply(SessionNotFound, fmt.Errorf("session %d: %w", id, sessions.ErrNotFound))
 	} else {
-		m.auditLog.sender, m.auditLog.commandEvents = c.Asker, nil
-		if c.Asker != nil && m.header.RecordOperators && c.Op.audited() {
-			m.operatorIdentity = c.Asker.Identity
+		m.auditLog.sender, m.auditLog.commandEvents = c.Sender, nil
+		if c.Sender != nil && m.header.RecordOperators && c.Op.audited() {
+			m.operatorIdentity = c.Sender.Identity
 		}
 		p = c.Op.apply(m)
 		m.operatorIdentity = ""

@@ -29,13 +29,13 @@ func newRecordingMachine(t *testing.T, l Limits) *recordingMachine {
 	return &recordingMachine{t: t, m: New(l), h: Header{Level: Newest, Elapsed: sessions.Millisecond, Millis: 1_790_000_000_000}}
 }
 
-func (x *recordingMachine) applyOp(asker string, op Op) Reply {
+func (x *recordingMachine) applyOp(sender string, op Op) Reply {
 	x.t.Helper()
 	x.n++
 	x.h.Millis++
 	c := Command{Origin: 1, Request: x.n, Op: op}
-	if asker != "" {
-		c.Asker = &Asker{Identity: asker, Credential: "c", Address: "10.0.0.1:5", Node: "n1"}
+	if sender != "" {
+		c.Sender = &Sender{Identity: sender, Credential: "c", Address: "10.0.0.1:5", Node: "n1"}
 	}
 	entry := c.Append(x.h.Append(nil))
 	x.m.Begin()

@@ -28,7 +28,7 @@ func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 	t.Helper()
 	index, term := r.m.Applied()
 	r.m.Begin()
-	err := r.m.Apply(index+1, term, Command{Origin: 1, Request: 1, Judged: at, Op: op}.Append((&Header{Level: Newest}).Append(nil)))
+	err := r.m.Apply(index+1, term, Command{Origin: 1, Request: 1, AuthRevision: at, Op: op}.Append((&Header{Level: Newest}).Append(nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -158,9 +158,9 @@ func BenchmarkTick(b *testing.B) {
 			var e []byte
 			defer startCPUTimer(b)()
 			for i := range b.N {
-				h.Heard = h.Heard[:0]
+				h.KeepAlives = h.KeepAlives[:0]
 				for id := range heard {
-					h.Heard = append(h.Heard, KeepAlive{sessions.ID(id*(10_000/heard) + 1), uint64(i + 1)})
+					h.KeepAlives = append(h.KeepAlives, KeepAlive{sessions.ID(id*(10_000/heard) + 1), uint64(i + 1)})
 				}
 				e = h.Append(e[:0])
 				index++

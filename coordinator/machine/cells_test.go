@@ -19,16 +19,19 @@ var someNodes = []Node{{1 << 20, "n1", true}, {2 << 20, "n2", true}, {3 << 20, "
 func (w *entryGenerator) drawCellOp() Op {
 	nodes := slices.Clone(someNodes[:3+w.drawInt(3, "nodes")])
 	number := uint64(2 + w.drawInt(2, "number"))
-	stay := uint16(1 + w.drawInt(4, "stay"))
+	incarnation := uint16(1 + w.drawInt(4, "stay"))
 	nodes[2].ID += uint64(w.drawInt(2, "replaced"))
 	key := Key{ID: fmt.Sprint("k", w.drawInt(3, "key")), Hash: [32]byte{1}}
 	switch w.drawInt(8, "about") {
 	case 0:
 		return &NoteNodes{Nodes: nodes, At: w.request}
 	case 1:
-		return &NoteSeat{Number: number, Stay: stay, Gone: w.drawInt(2, "gone") == 0, SoleVoter: w.level >= 5 && w.drawInt(2, "sole") == 0}
+		return &NoteSeat{
+			Number: number, Incarnation: incarnation,
+			Gone: w.drawInt(2, "gone") == 0, SoleVoter: w.level >= 5 && w.drawInt(2, "sole") == 0,
+		}
 	case 2:
-		return &Adopt{Number: uint64(stay), Administrator: key}
+		return &Adopt{Number: uint64(incarnation), Administrator: key}
 	}
 	o := &ChangeCell{
 		Change:        CellChange(max(1, w.drawInt(7, "change")-1)),
@@ -36,7 +39,7 @@ func (w *entryGenerator) drawCellOp() Op {
 		Number:        number,
 		Nodes:         nodes,
 		At:            w.request,
-		Stay:          stay,
+		Incarnation:   incarnation,
 		Administrator: key,
 	}
 	o.On = [][]string{nil, {"n1"}, {"n2", "n3", "n4"}}[w.drawInt(3, "on")]
@@ -74,7 +77,7 @@ func (l *directoryDriver) applyOp(op Op) Reply {
 	h := Header{Level: Newest, Millis: l.millis, Corrects: true}
 	l.m.Begin()
 	err := l.m.Apply(index+1, max(term, 1),
-		Command{Origin: 1, Request: 1, Judged: l.m.Rights().AuthRevision(), Op: op}.Append(h.Append(nil)))
+		Command{Origin: 1, Request: 1, AuthRevision: l.m.Rights().AuthRevision(), Op: op}.Append(h.Append(nil)))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -110,14 +113,14 @@ func (l *directoryDriver) expectRejected(o *ChangeCell, code Code, reason string
 // removeCell deletes a cell, and reports that the cell's nodes have removed their files.
 func (l *directoryDriver) removeCell(c *CellRow) {
 	for _, s := range l.mustChange(&ChangeCell{Change: DeleteCell, Name: c.Name, Number: c.Number}).Left {
-		l.applyOp(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
+		l.applyOp(&NoteSeat{Number: c.Number, Incarnation: s.Incarnation, Gone: true})
 	}
 }
 
 func seatsOf(c *CellRow) string {
 	text := func(list []Seat) (s string) {
 		for _, x := range list {
-			s += fmt.Sprintf(" %s/%d", x.Name, x.Stay)
+			s += fmt.Sprintf(" %s/%d", x.Name, x.Incarnation)
 		}
 		return s
 	}
@@ -143,14 +146,14 @@ func TestReplicaAssignmentsFollowCellMovesAndNodeReplacements(t *testing.T) {
 		{&ChangeCell{Change: CreateCell, Name: "c", Nonce: 9}, "wanted n1/1 n2/2 n3/3, leaving, left"},
 		{move("n1", "n2", "n4"), "wanted n1/1 n2/2 n4/4, leaving n3/3, left"},
 		{move(), "wanted n1/1 n2/2 n3/3, leaving n4/4, left"},
-		{&NoteSeat{Number: n, Stay: 3, Gone: true}, "wanted n1/1 n2/2 n3/3, leaving n4/4, left"},
-		{&NoteSeat{Number: n, Stay: 3}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left n3/3"},
-		{&NoteSeat{Number: n, Stay: 3}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left n3/3"},
-		{&NoteSeat{Number: n, Stay: 3, Gone: true}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left"},
-		{&ChangeCell{Change: CopyCell, Name: "c", Number: n, Stay: 1}, "wanted n1/6 n2/2 n3/5, leaving n4/4 n1/1, left"},
+		{&NoteSeat{Number: n, Incarnation: 3, Gone: true}, "wanted n1/1 n2/2 n3/3, leaving n4/4, left"},
+		{&NoteSeat{Number: n, Incarnation: 3}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left n3/3"},
+		{&NoteSeat{Number: n, Incarnation: 3}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left n3/3"},
+		{&NoteSeat{Number: n, Incarnation: 3, Gone: true}, "wanted n1/1 n2/2 n3/5, leaving n4/4, left"},
+		{&ChangeCell{Change: CopyCell, Name: "c", Number: n, Incarnation: 1}, "wanted n1/6 n2/2 n3/5, leaving n4/4 n1/1, left"},
 		{&NoteNodes{Nodes: replaced, At: 1}, "wanted n1/6 n2/2 n3/5, leaving n4/4 n1/1, left"},
 		{&NoteNodes{Nodes: replaced, At: 100}, "wanted n1/6 n2/7 n3/5, leaving n1/1 n2/2 n4/4, left"},
-		{&NoteSeat{Number: n, Stay: 2}, "wanted n1/6 n2/7 n3/5, leaving n1/1 n4/4, left"},
+		{&NoteSeat{Number: n, Incarnation: 2}, "wanted n1/6 n2/7 n3/5, leaving n1/1 n4/4, left"},
 		{move("n1"), "wanted n1/1, leaving n4/4 n3/5 n1/6 n2/7, left"},
 	} {
 		if p := l.applyOp(step.op); p.Code != OK || seatsOf(l.m.Directory().Find(n)) != step.want {
@@ -176,7 +179,7 @@ func TestInvalidCellChangesAreRejected(t *testing.T) {
 	for _, name := range []string{"", "default", "none", "Billing", "-x", "a/b", "..", strings.Repeat("x", 64)} {
 		l.expectRejected(&ChangeCell{Change: CreateCell, Name: name}, InvalidArgument, "name")
 	}
-	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "exists")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRejected, "exists")
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n1", "n1"}}, InvalidArgument, "twice")
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n9"}}, NotFound, "n9")
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", QuotaBytes: 1}, InvalidArgument, "quota")
@@ -184,9 +187,9 @@ func TestInvalidCellChangesAreRejected(t *testing.T) {
 
 	// A name is free once fewer than a majority may still run its cell.
 	l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
-	l.applyOp(&NoteSeat{Number: c.Number, Stay: 1, Gone: true})
-	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "n2, n3")
-	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, Gone: true})
+	l.applyOp(&NoteSeat{Number: c.Number, Incarnation: 1, Gone: true})
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRejected, "n2, n3")
+	l.applyOp(&NoteSeat{Number: c.Number, Incarnation: 2, Gone: true})
 	next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
 	if l.m.Directory().Named("c") != next {
@@ -301,8 +304,9 @@ func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 	if c.m.Token() != 0 {
 		t.Errorf("the initial state has fencing token %d, want 0", c.m.Token())
 	}
-	if c.m.Life() != row.Life {
-		t.Errorf("the initial state has the incarnation ID (Life) %d, want %d as in the directory row", c.m.Life(), row.Life)
+	if c.m.CellIncarnation() != row.CellIncarnation {
+		t.Errorf("the initial state has the incarnation ID %d, want %d as in the directory row",
+			c.m.CellIncarnation(), row.CellIncarnation)
 	}
 	if c.m.Level() != Newest {
 		t.Errorf("the initial state has feature level %d, want %d", c.m.Level(), Newest)
@@ -329,7 +333,7 @@ func TestRestoreRemovesOtherCellsButInPlaceRecoveryKeepsThem(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		l := newDirectoryDriver(t)
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
-		if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: inPlace}); err != nil {
+		if err := l.m.Renew(Renewal{CellIncarnation: 1, Millis: l.millis, InPlace: inPlace}); err != nil {
 			t.Fatal(err)
 		}
 		l.applyOp(&NoteNodes{

@@ -145,7 +145,7 @@ func TestCostOfKeepAlivesStaysWithinAllocationLimit(t *testing.T) {
 		beat++
 		a.h = Header{Elapsed: 1}
 		for id := range sessions.ID(n) {
-			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id + 1, Number: beat})
+			a.h.KeepAlives = append(a.h.KeepAlives, KeepAlive{Session: id + 1, Number: beat})
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		if out := a.applyEntry(t); len(out.Events) != n {
@@ -234,7 +234,7 @@ func TestCostOfIdleSessionStaysWithinMemoryLimit(t *testing.T) {
 	for beat := range uint64(3) {
 		a.h = Header{Elapsed: 1}
 		for id := range sessions.ID(n) {
-			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id + 1, Number: beat + 1})
+			a.h.KeepAlives = append(a.h.KeepAlives, KeepAlive{Session: id + 1, Number: beat + 1})
 		}
 		a.entry = a.h.Append(nil)
 		a.applyEntry(t)

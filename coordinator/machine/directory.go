@@ -58,9 +58,9 @@ type Node struct {
 type Seat struct {
 	Node uint64
 	Name string // the node's name
-	// Stay is the replica's incarnation number, which is unique within the cell. A replica that has left never returns: its node
+	// Incarnation is the replica's incarnation number, which is unique within the cell. A replica that has left never returns: its node
 	// gets a new seat instead.
-	Stay uint16
+	Incarnation uint16
 }
 
 // Key is the ID and the hash of an access token. The zero value means no token.
@@ -81,7 +81,7 @@ type CellRow struct {
 	// A seat starts in Wanted, is in Leaving until the cell has removed that member, and is then in Left until its node has
 	// deleted the files. A node may delete files only because of Left or Ended: a row that lacks a seat may simply be outdated.
 	Wanted, Leaving, Left []Seat
-	Stays                 uint16 // the incarnation number of the newest seat
+	LastIncarnation       uint16 // the incarnation number of the newest seat
 	// Quorum is the smallest majority that the cell may ever have had.
 	Quorum uint64
 	// Ended is set once the cell is deleted.
@@ -100,12 +100,12 @@ type CellRow struct {
 type Origin struct {
 	First []Seat // the initial members
 	Began int64  // creation time in Unix milliseconds
-	// Life is the cell's incarnation ID: see [Machine.Life].
-	Life     uint64
-	Level    Level
-	Settings store.Settings
-	Mode     rbac.Mode
-	Admin    Key
+	// CellIncarnation is the cell's incarnation ID: see [Machine.CellIncarnation].
+	CellIncarnation uint64
+	Level           Level
+	Settings        store.Settings
+	Mode            rbac.Mode
+	Admin           Key
 	// Above is where the cell's tokens, revisions and session IDs start. Lead is how far Above was ahead of [level4Watermark],
 	// and is nonzero whenever Above is.
 	Above, Lead uint64
@@ -236,11 +236,11 @@ func (c *CellRow) reassignSeats(nodes []Node) {
 		return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node })
 	})
 	wants := c.desiredNodes(nodes)
-	if c.Ended || len(wants) == 0 || int(c.Stays)+len(wants) > math.MaxUint16 {
+	if c.Ended || len(wants) == 0 || int(c.LastIncarnation)+len(wants) > math.MaxUint16 {
 		return
 	}
 	others := slices.Concat(c.Leaving, c.Wanted)
-	slices.SortFunc(others, func(a, b Seat) int { return cmp.Compare(a.Stay, b.Stay) })
+	slices.SortFunc(others, func(a, b Seat) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
 	c.Wanted = nil
 	for _, n := range wants {
 		i := lastSeatIndex(others, n.ID)
@@ -263,20 +263,20 @@ func (c *CellRow) reassignSeats(nodes []Node) {
 }
 
 func (c *CellRow) newSeat(node uint64, name string) Seat {
-	c.Stays++
-	return Seat{node, name, c.Stays}
+	c.LastIncarnation++
+	return Seat{node, name, c.LastIncarnation}
 }
 
 // markDeleted marks the cell as deleted, and moves all its seats to Left.
 func (c *CellRow) markDeleted() {
 	*c = CellRow{
-		Number: c.Number,
-		Name:   c.Name,
-		Origin: Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce},
-		Left:   slices.Concat(c.Left, c.Leaving, c.Wanted),
-		Stays:  c.Stays,
-		Quorum: c.Quorum,
-		Ended:  true,
+		Number:          c.Number,
+		Name:            c.Name,
+		Origin:          Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce},
+		Left:            slices.Concat(c.Left, c.Leaving, c.Wanted),
+		LastIncarnation: c.LastIncarnation,
+		Quorum:          c.Quorum,
+		Ended:           true,
 	}
 }
 
@@ -388,7 +388,8 @@ func (d *directoryState) renewDirectory(inPlace bool) {
 				c.markDeleted()
 				c.Left = nil
 			case !c.Ended:
-				c.On, c.Stays = SeatNodeNames(c.Wanted), c.Stays+min(recoveryIncarnationGap, math.MaxUint16-c.Stays)
+				c.On = SeatNodeNames(c.Wanted)
+				c.LastIncarnation += min(recoveryIncarnationGap, math.MaxUint16-c.LastIncarnation)
 			}
 		}
 	})
@@ -451,10 +452,10 @@ func (d *directoryState) check() error {
 		}
 		seen := map[uint16]bool{}
 		for _, s := range slices.Concat(c.Wanted, c.Leaving, c.Left) {
-			if s.Stay == 0 || s.Stay > c.Stays || seen[s.Stay] {
-				return fmt.Errorf("cell %q has stay %d twice, or before it was counted", c.Name, s.Stay)
+			if s.Incarnation == 0 || s.Incarnation > c.LastIncarnation || seen[s.Incarnation] {
+				return fmt.Errorf("cell %q has stay %d twice, or before it was counted", c.Name, s.Incarnation)
 			}
-			seen[s.Stay] = true
+			seen[s.Incarnation] = true
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func (c *CellRow) serialize(codec record.Codec) record.Codec {
 	record.String(&codec, &c.Name)
 	record.Bool(&codec, &c.Ended)
 	record.Uint(&codec, &c.Changed)
-	codeIncarnation(&codec, &c.Stays)
+	codeIncarnation(&codec, &c.LastIncarnation)
 	record.Uint(&codec, &c.Quorum, &c.Adoptions)
 	c.Administrator.serialize(&codec)
 	codeNames(&codec, &c.On)
@@ -44,7 +44,7 @@ func (c *CellRow) serialize(codec record.Codec) record.Codec {
 	record.Byte(&codec, &c.Level)
 	record.Byte(&codec, &c.Mode)
 	record.Int(&codec, &c.Began)
-	record.Uint(&codec, &c.Life)
+	record.Uint(&codec, &c.CellIncarnation)
 	record.Uint(&codec, &c.Settings.QuotaBytes)
 	record.Uint(&codec, &c.Settings.KeepRevisions)
 	record.Uint(&codec, &c.Settings.KeepMillis)
@@ -70,7 +70,7 @@ func codeSeats(c *record.Codec, seats *[]Seat) {
 		s := &(*seats)[i]
 		record.Uint(c, &s.Node)
 		record.String(c, &s.Name)
-		codeIncarnation(c, &s.Stay)
+		codeIncarnation(c, &s.Incarnation)
 	}
 }
 
@@ -80,14 +80,14 @@ func codeNames(c *record.Codec, names *[]string) {
 	}
 }
 
-func codeIncarnation(c *record.Codec, stay *uint16) {
-	n := uint64(*stay)
+func codeIncarnation(c *record.Codec, incarnation *uint16) {
+	n := uint64(*incarnation)
 	record.Uint(c, &n)
 	if n > math.MaxUint16 {
 		c.Fail("stay %d: at most %d is allowed", n, math.MaxUint16)
 	}
 	if c.Decoding() {
-		*stay = uint16(n)
+		*incarnation = uint16(n)
 	}
 }
 

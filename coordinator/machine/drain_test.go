@@ -72,7 +72,7 @@ func TestRecoveryTracksFormerVotersUntilTheyArePromotedAgain(t *testing.T) {
 		{false, []string{"n2", "n3", "n4"}, nil},
 	} {
 		if step.recovers {
-			if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil {
+			if err := l.m.Renew(Renewal{CellIncarnation: 1, Millis: l.millis, InPlace: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -88,7 +88,7 @@ func TestRecoveryTracksFormerVotersUntilTheyArePromotedAgain(t *testing.T) {
 func TestInPlaceRecoveryKeepsCountOfInstalledAdministrators(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
-	if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
+	if err := l.m.Renew(Renewal{CellIncarnation: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
 		t.Errorf("the recovery left a count of %d installed administrators, error %v, want 1 and no error", l.m.Adopted(), err)
 	}
 }
@@ -98,11 +98,11 @@ func TestInPlaceRecoveryKeepsCountOfInstalledAdministrators(t *testing.T) {
 func TestDeletedCellNameIsReservedWhileARecoveredReplicaMayRun(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
-	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, SoleVoter: true})
+	l.applyOp(&NoteSeat{Number: c.Number, Incarnation: 2, SoleVoter: true})
 	for _, s := range l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}).Left {
 		if s.Name != "n1" {
-			l.applyOp(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
+			l.applyOp(&NoteSeat{Number: c.Number, Incarnation: s.Incarnation, Gone: true})
 		}
 	}
-	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "on n1:")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRejected, "on n1:")
 }

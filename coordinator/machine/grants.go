@@ -107,7 +107,7 @@ func (s *lockSink) Granted(c *locks.Claim) {
 }
 
 func (s *lockSink) Wanted(c *locks.Claim) {
-	s.out.Wanted = append(s.out.Wanted, Wanted{Claim: c.ID, Kept: c.IsCached()})
+	s.out.Wanted = append(s.out.Wanted, Wanted{Claim: c.ID, Cached: c.IsCached()})
 }
 
 func (s *lockSink) Queue(order uint64, row []byte) { s.tx.Set(tableClaim, s.rowKey(order), row) }
@@ -134,7 +134,7 @@ func (g *grantTables) claimState(c *locks.Claim) *ClaimState {
 }
 
 func (g *grantTables) fillClaimState(d *ClaimState, c *locks.Claim) {
-	d.ID, d.Granted, d.Any, d.Kept = c.ID, c.Granted(), c.Any(), c.IsCached()
+	d.ID, d.Granted, d.Any, d.Cached = c.ID, c.Granted(), c.Any(), c.IsCached()
 	d.Names = c.Names(d.singleName[:0])
 	if d.Granted {
 		d.Token, d.Revision, d.Since = c.Token, c.Revision, c.Since

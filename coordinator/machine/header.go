@@ -17,8 +17,8 @@ type Header struct {
 	Corrects bool
 	// Elapsed is the time since the leader proposed its previous entry, on its monotonic clock and excluding its own pauses.
 	Elapsed sessions.Duration
-	// Heard lists the keep-alives that the leader received since its previous entry, sorted by session.
-	Heard []KeepAlive
+	// KeepAlives lists the keep-alives that the leader received since its previous entry, sorted by session.
+	KeepAlives []KeepAlive
 	// Digests makes the machine reject a sequence number that was used for a different request: see [Machine.applyOnce]. It is
 	// set from level 4 on.
 	Digests bool
@@ -74,9 +74,9 @@ func (h *Header) Append(b []byte) []byte {
 	b = append(b, byte(max(h.Level, Oldest)))
 	b = record.AppendInt(b, sessions.Time(h.Millis))
 	b = record.AppendInt(b, h.Elapsed)
-	b = record.AppendUint(b, uint64(len(h.Heard)))
+	b = record.AppendUint(b, uint64(len(h.KeepAlives)))
 	var last sessions.ID
-	for _, x := range h.Heard {
+	for _, x := range h.KeepAlives {
 		b = record.AppendUint(b, x.Session-last)
 		b = record.AppendUint(b, x.Number)
 		last = x.Session
@@ -137,12 +137,12 @@ func (h *Header) readField(f record.Field, value *record.Reader) bool {
 	return known && Level(f.Level()) <= h.Level
 }
 
-// read decodes the header of an entry, and returns the commands that follow it. It reuses the memory of h.Heard.
+// read decodes the header of an entry, and returns the commands that follow it. It reuses the memory of h.KeepAlives.
 func (h *Header) read(data []byte) (commands []byte, err error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("an entry without a version")
 	}
-	*h = Header{Level: Level(data[0]), Heard: h.Heard[:0]}
+	*h = Header{Level: Level(data[0]), KeepAlives: h.KeepAlives[:0]}
 	if err := checkLevel(h.Level); err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (h *Header) read(data []byte) (commands []byte, err error) {
 			break
 		}
 		last += step
-		h.Heard = append(h.Heard, KeepAlive{last, r.Uint()})
+		h.KeepAlives = append(h.KeepAlives, KeepAlive{last, r.Uint()})
 	}
 	// A field block may follow. A command's length prefix starts with a zero byte, and a block's length prefix does not.
 	if rest := data[len(data)-r.Len():]; h.Level >= 4 && len(rest) > 0 && rest[0] != 0 {

@@ -20,7 +20,7 @@ func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 	newRenumbered := func(kind byte) Op { return &renumberedOp{number: kind} }
 	for kind := int(kindReleaseHandle) + 1; kind <= 255; kind++ {
 		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
-		want := Command{Origin: 4, Request: 5, Judged: 6, Op: op}
+		want := Command{Origin: 4, Request: 5, AuthRevision: 6, Op: op}
 		encoded := want.Append(nil)[4:]
 		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, openLevel)
 		if err != nil || !reflect.DeepEqual(got, want) {

@@ -92,8 +92,8 @@ func TestLogEntryWithMalformedHeaderIsCountedAndIgnored(t *testing.T) {
 		{byte(Oldest)},
 		(&Header{Elapsed: -1}).Append(nil),
 		(&Header{Elapsed: MaxElapsed + 1}).Append(nil),
-		(&Header{Elapsed: 5, Heard: []KeepAlive{{0, 1}}}).Append(nil),
-		(&Header{Elapsed: 5, Heard: []KeepAlive{{2, 1}, {1, 1}}}).Append(nil),
+		(&Header{Elapsed: 5, KeepAlives: []KeepAlive{{0, 1}}}).Append(nil),
+		(&Header{Elapsed: 5, KeepAlives: []KeepAlive{{2, 1}, {1, 1}}}).Append(nil),
 	} {
 		m.Begin()
 		if err := m.Apply(uint64(i+2), 1, Command{Op: &EndSession{Session: 1, Why: locks.Closed}}.Append(header)); err != nil {

@@ -11,7 +11,7 @@ import (
 // cellMeta holds the time, feature level and settings of the cell. It is stored in a single row.
 type cellMeta struct {
 	level       Level
-	incarnation uint64        // see Life
+	incarnation uint64        // see CellIncarnation
 	index, term uint64        // position of the last applied entry
 	now         sessions.Time // cluster time
 	wallTime
@@ -133,9 +133,9 @@ func (m *cellMeta) Applied() (index, term uint64) { return m.index, m.term }
 // Level returns the cell's feature level.
 func (m *cellMeta) Level() Level { return m.level }
 
-// Life returns the cell's incarnation ID, which distinguishes it from all other cells that ever had its name. It is 0 below
+// CellIncarnation returns the cell's incarnation ID, which distinguishes it from all other cells that ever had its name. It is 0 below
 // level 3.
-func (m *cellMeta) Life() uint64 { return m.incarnation }
+func (m *cellMeta) CellIncarnation() uint64 { return m.incarnation }
 
 // Now returns the cluster time.
 func (m *cellMeta) Now() sessions.Time { return m.now }

@@ -16,9 +16,9 @@ func TestBreakAfterRestoreEndsMinimumHoldButNotLockDelay(t *testing.T) {
 	grant := applyAt(t, m, year2027, &Acquire{
 		Request: Request{Session: id, Sequence: 1},
 		Items:   []locks.Item{{Name: "a"}},
-		Hold:    Hold{Least: 3_600_000},
+		Hold:    Hold{Min: 3_600_000},
 	})
-	if err := m.Renew(Renewal{Life: 1, Millis: year2027}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 1, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
 	if p := applyAt(t, m, year2027, &Break{Name: "a", Token: grant.Claim.Token, Reason: "repaired"}); p.Code != OK {

@@ -360,8 +360,8 @@ func TestCommandsRoundTripThroughEncoding(t *testing.T) {
 		if got.Millis != h.Millis || got.Elapsed != h.Elapsed {
 			rt.Fatalf("the decoded header has Millis %d and Elapsed %d, want %d and %d", got.Millis, got.Elapsed, h.Millis, h.Elapsed)
 		}
-		if !slices.Equal(got.Heard, h.Heard) {
-			rt.Fatalf("the decoded header has the keep-alives %v, want %v", got.Heard, h.Heard)
+		if !slices.Equal(got.KeepAlives, h.KeepAlives) {
+			rt.Fatalf("the decoded header has the keep-alives %v, want %v", got.KeepAlives, h.KeepAlives)
 		}
 	})
 }

@@ -77,7 +77,7 @@ func (w *entryGenerator) drawHeader() Header {
 	for id := 1; id <= w.opened+1; id++ {
 		if w.drawInt(4, "heard") == 0 {
 			w.keepAlives[sessions.ID(id)]++
-			h.Heard = append(h.Heard, KeepAlive{sessions.ID(id), w.keepAlives[sessions.ID(id)]})
+			h.KeepAlives = append(h.KeepAlives, KeepAlive{sessions.ID(id), w.keepAlives[sessions.ID(id)]})
 		}
 	}
 	return h
@@ -92,11 +92,11 @@ func (w *entryGenerator) drawEntry() []byte {
 	for range w.drawInt(5, "commands") {
 		w.request++
 		b = Command{
-			Origin:  uint64(1 + w.drawInt(3, "origin")),
-			Request: w.request,
-			Judged:  w.judgedAt(),
-			Asker:   w.drawAsker(),
-			Op:      w.drawOp(),
+			Origin:       uint64(1 + w.drawInt(3, "origin")),
+			Request:      w.request,
+			AuthRevision: w.drawAuthRevision(),
+			Sender:       w.drawSender(),
+			Op:           w.drawOp(),
 		}.Append(b)
 	}
 	switch w.drawInt(40, "damage") {
@@ -212,7 +212,7 @@ func (w *entryGenerator) drawNewOp() Op {
 		}
 		o.Hold = w.drawHold()
 		if slices.ContainsFunc(o.Items, func(it locks.Item) bool { return it.Mode != locks.Exclusive }) {
-			o.Least = 0
+			o.Min = 0
 		}
 		if w.level >= 4 {
 			w.varyAcquire(o)
@@ -299,7 +299,7 @@ func (w *entryGenerator) varyAcquire(o *Acquire) {
 		o.Any = true
 	case 1, 2:
 		if g.session != 0 {
-			o.Request, o.Hold, o.Keep = w.drawRequest(g.session), Hold{}, true
+			o.Request, o.Hold, o.Cache = w.drawRequest(g.session), Hold{}, true
 			o.Items = []locks.Item{{Name: g.name, Mode: locks.Mode(w.drawInt(2, "mode"))}}
 		}
 	}
@@ -310,7 +310,7 @@ func (w *entryGenerator) drawHold() Hold {
 	if w.level < 3 || w.drawInt(4, "hold") > 0 {
 		return Hold{}
 	}
-	return Hold{Least: uint64(w.drawInt(3, "least") * 150), Most: uint64(w.drawInt(3, "most") * 250)}
+	return Hold{Min: uint64(w.drawInt(3, "least") * 150), Max: uint64(w.drawInt(3, "most") * 250)}
 }
 
 // drawEnded draws whether the holder reports that its work has ended, which needs level 4.
@@ -397,7 +397,7 @@ func (w *entryGenerator) recordGrants(out Output) {
 			w.leaderships = append(w.leaderships, seenLeadership{c.ID.Session, c.Names[0], c.Token})
 		default:
 			w.granted = append(w.granted, grant{c.ID.Session, c.Names[0], c.Token})
-			if c.Kept {
+			if c.Cached {
 				w.cached = append(w.cached, c.ID)
 			}
 		}

@@ -39,7 +39,7 @@ const (
 	ClaimExpired     Code = 31
 	PermissionDenied Code = 33
 	Deadlock         Code = 34
-	CellRefused      Code = 36
+	CellRejected     Code = 36
 
 	// Outdated means that the command had no effect and must be prepared again: permissions were reduced since the node
 	// authorized it, or a transaction would scan far more records than estimated. Clients never see this code.
@@ -103,8 +103,8 @@ type Reply struct {
 	Cause         Cause         // details InvalidArgument; not cached
 	CacheFull     bool          // details LimitReached: the session has too many unacknowledged replies; not cached
 	Operator      *locks.Note   // the operator who ended a grant, and why
-	// For Deadlock, Circle has the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length.
-	Circle []locks.Link
+	// For Deadlock, Cycle has the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length.
+	Cycle []locks.Link
 
 	Txn *store.TxnResult
 
@@ -120,7 +120,7 @@ type ClaimState struct {
 	Granted     bool
 	Election    bool // the claim is a candidacy, and Names holds the election's name
 	Any         bool // the claim is for any one of its locks
-	Kept        bool // the lock is cached, with a block of tokens that starts at Token
+	Cached      bool // the lock is cached, with a block of tokens that starts at Token
 	Names       []locks.Name
 	Term        uint64 // the election term, for a leader
 	Token       locks.Token
@@ -129,7 +129,7 @@ type ClaimState struct {
 	Position    int    // queue position while waiting; 1 is next
 	Predecessor locks.Tenure
 	Delay       sessions.Duration // for a candidate, how long the election stays leaderless after it loses the leadership
-	Least       sessions.Duration // minimum hold time: see [locks.Hold]
+	Min         sessions.Duration // minimum hold time: see [locks.Hold]
 	Left        sessions.Duration // maximum hold time, or its remainder once granted; 0 means unlimited
 
 	singleName [1]locks.Name // backing array of Names for a single lock, which saves an allocation
@@ -203,9 +203,9 @@ func (p *Reply) append(b []byte, l Level) []byte {
 		b = appendTxnResult(b, p.Txn)
 	}
 	number(hasResource, uint64(p.Resource))
-	number(hasCycle, uint64(len(p.Circle)))
-	for i := range p.Circle {
-		b = p.Circle[i].Append(b)
+	number(hasCycle, uint64(len(p.Cycle)))
+	for i := range p.Cycle {
+		b = p.Cycle[i].Append(b)
 	}
 	binary.BigEndian.PutUint16(b[at:], has)
 	return b
@@ -250,7 +250,7 @@ func readSparseReply(code Code, r *record.Reader) Reply {
 	}
 	p.Resource = rbac.Resource(number(hasResource))
 	for range min(number(hasCycle), MaxCycleSteps) {
-		p.Circle = append(p.Circle, locks.ReadLink(r))
+		p.Cycle = append(p.Cycle, locks.ReadLink(r))
 	}
 	return p
 }
@@ -332,8 +332,8 @@ type Event struct {
 // Wanted reports that a grant has got its first waiter, or that the holder of a cached lock has lost the permission to acquire
 // it.
 type Wanted struct {
-	Claim locks.ClaimID
-	Kept  bool // the lock is cached, and its client must release it as soon as it is idle
+	Claim  locks.ClaimID
+	Cached bool // the lock is cached, and its client must release it as soon as it is idle
 }
 
 // HashSnapshot is a snapshot of the state at a Hash command. The caller hashes it while further entries are applied, and must close

@@ -16,8 +16,8 @@ import (
 
 // Renewal holds the parameters for restoring a cell from a backup.
 type Renewal struct {
-	// Life is a new, random incarnation ID: see [Machine.Life].
-	Life uint64
+	// CellIncarnation is a new, random incarnation ID: see [Machine.CellIncarnation].
+	CellIncarnation uint64
 	// Millis is the wall time of the restore, in milliseconds since 1970.
 	Millis int64
 	// Above is a number that new tokens, revisions and session ids must exceed, up to MaxAbove; 0 if
@@ -79,8 +79,8 @@ func (m *Machine) highestCounter() uint64 {
 func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
 	lag, newest := m.wallMillis-r.Millis, m.highestCounter()
 	switch {
-	case r.Life == 0 || r.Above > MaxAbove:
-		return fmt.Errorf("life %d, above %d: a life is not 0, and at most %d is allowed", r.Life, r.Above, uint64(MaxAbove))
+	case r.CellIncarnation == 0 || r.Above > MaxAbove:
+		return fmt.Errorf("life %d, above %d: a life is not 0, and at most %d is allowed", r.CellIncarnation, r.Above, uint64(MaxAbove))
 	case newest > maxCounter:
 		return fmt.Errorf("a counter of the state is at %d: at most %d can be renewed", newest, uint64(maxCounter))
 	case lag > maxClockLagMillis && r.Above == 0:
@@ -98,8 +98,8 @@ func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
 	m.replaceRights(next, rows, nil)
 	m.applyRestoreOptions(r)
 	m.wallTime.advanceToRestore(r.Millis)
-	m.incarnation, m.lowMemoryNode = r.Life, ""
-	m.logChecksum = crc64.Update(m.logChecksum, crcTable, m.rowKey(r.Life))
+	m.incarnation, m.lowMemoryNode = r.CellIncarnation, ""
+	m.logChecksum = crc64.Update(m.logChecksum, crcTable, m.rowKey(r.CellIncarnation))
 	m.endAllSessions()
 	m.lastToken = locks.Token(after(uint64(m.lastToken)))
 	last := sessions.ID(after(uint64(m.sessions.Last())))

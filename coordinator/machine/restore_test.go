@@ -40,7 +40,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			})
 		}
 		level := max(m.Level(), minRenewedLevel)
-		if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+		if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 			rt.Fatal(err)
 		}
 		if err := m.Check(); err != nil {
@@ -55,8 +55,8 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 		if m.Level() != level {
 			rt.Fatalf("after Renew, the feature level is %d, want %d", m.Level(), level)
 		}
-		if m.Life() != 7 {
-			rt.Fatalf("after Renew, the cell's incarnation ID (Life) is %d, want 7", m.Life())
+		if m.CellIncarnation() != 7 {
+			rt.Fatalf("after Renew, the cell's incarnation ID (Life) is %d, want 7", m.CellIncarnation())
 		}
 		const least = (year2027/1000-watermarkEpochUnix)*watermarkRatePerSec + watermarkLead
 		if want := max(token+restoreCounterGap, least); uint64(m.Token()) < want {
@@ -86,7 +86,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 		// The new cell applies entries.
 		r.m.Begin()
 		index, term := r.m.Applied()
-		err := r.m.Apply(index+1, term, Command{Judged: 1 << 40,
+		err := r.m.Apply(index+1, term, Command{AuthRevision: 1 << 40,
 			Op: &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}}.Append((&Header{Level: Newest, Elapsed: MaxElapsed}).Append(nil)))
 		if err != nil {
 			rt.Fatal(err)
@@ -110,7 +110,7 @@ func TestLaterRestoreContinuesAtHigherTokensAndSessionIDs(t *testing.T) {
 	newest := func(millis int64, above uint64, generations ...int64) uint64 {
 		m := newMachine(t)
 		for _, at := range append(generations, millis) {
-			if err := m.Renew(Renewal{Life: 1, Millis: at, Above: above}); err != nil {
+			if err := m.Renew(Renewal{CellIncarnation: 1, Millis: at, Above: above}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -132,13 +132,13 @@ func TestLaterRestoreContinuesAtHigherTokensAndSessionIDs(t *testing.T) {
 	}
 
 	m := newMachine(t)
-	if err := m.Renew(Renewal{Life: 1, Millis: year2027}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 1, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour}); !errors.Is(err, ErrClock) {
+	if err := m.Renew(Renewal{CellIncarnation: 1, Millis: year2027 - hour}); !errors.Is(err, ErrClock) {
 		t.Errorf("Renew with a clock that is an hour behind returned the error %v, want ErrClock", err)
 	}
-	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour, Above: 1}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 1, Millis: year2027 - hour, Above: 1}); err != nil {
 		t.Errorf("Renew with an explicit minimum token (Above) and a clock that is an hour behind failed: %v", err)
 	}
 }
@@ -148,7 +148,7 @@ func applyAt(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 	t.Helper()
 	b := (&Header{Level: Newest, LockRules: true, Millis: millis}).Append(nil)
 	for _, op := range ops {
-		b = Command{Origin: 1, Request: 1, Judged: 1 << 40, Op: op}.Append(b)
+		b = Command{Origin: 1, Request: 1, AuthRevision: 1 << 40, Op: op}.Append(b)
 	}
 	index, term := m.Applied()
 	m.Begin()
@@ -165,7 +165,7 @@ func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
 	applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
-	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
 	if closed := m.Locks().Get("a").Delayed() - m.Now(); closed != locks.MaxDelay {
@@ -178,15 +178,15 @@ func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 func TestLockCachingIsSuspendedRightAfterRestore(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
-	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
 	q := Request{Session: applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
 	for _, later := range []int64{0, 0, maxClockLagMillis, maxClockLagMillis + 1000} {
 		q.Sequence++
-		c := applyAt(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
-		if c.Kept != (later > maxClockLagMillis) {
-			t.Errorf("%d ms after the restore the grant has Kept (cached) = %t, want %t", later, c.Kept, later > maxClockLagMillis)
+		c := applyAt(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Cache: true}).Claim
+		if c.Cached != (later > maxClockLagMillis) {
+			t.Errorf("%d ms after the restore the grant has Kept (cached) = %t, want %t", later, c.Cached, later > maxClockLagMillis)
 		}
 		q.Sequence++
 		applyAt(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})

@@ -26,7 +26,7 @@ func TestForcedBreakEndsLockDelayCausedByRestore(t *testing.T) {
 	firstPermit := holdFor(t, m, 2, 0, permit)
 	holdFor(t, m, 3, 0, permit)
 	holdFor(t, m, 4, 0, locks.Item{Name: "other"})
-	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
+	if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {

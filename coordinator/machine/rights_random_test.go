@@ -7,20 +7,20 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// judgedAt draws a Judged, which is usually newer than all restrictions. The field is malformed below level 3.
-func (w *entryGenerator) judgedAt() uint64 {
+// drawAuthRevision draws a AuthRevision, which is usually newer than all restrictions. The field is malformed below level 3.
+func (w *entryGenerator) drawAuthRevision() uint64 {
 	if w.level < 4 || w.drawInt(3, "judged") == 0 {
 		return 0
 	}
 	return uint64(w.drawInt(4, "early")) * 1000
 }
 
-// drawAsker draws the sender of a command, which is malformed below level 3.
-func (w *entryGenerator) drawAsker() *Asker {
+// drawSender draws the sender of a command, which is malformed below level 3.
+func (w *entryGenerator) drawSender() *Sender {
 	if w.level < 4 || w.drawInt(2, "asker") == 0 {
 		return nil
 	}
-	return &Asker{Identity: w.drawOwner(), Address: "10.0.0.1:5", Node: "n1"}
+	return &Sender{Identity: w.drawOwner(), Address: "10.0.0.1:5", Node: "n1"}
 }
 
 // changeRights draws a change by an administrator, who exists from the first change on.

@@ -147,14 +147,14 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 		if a.Key == "heard" {
 			for _, v := range a.Vals {
 				id, n, _ := strings.Cut(v, ":")
-				h.Heard = append(h.Heard, KeepAlive{sessions.ID(parseNumber(id)), parseNumber(n)})
+				h.KeepAlives = append(h.KeepAlives, KeepAlive{sessions.ID(parseNumber(id)), parseNumber(n)})
 			}
 		}
 	}
-	var from *Asker
+	var from *Sender
 	for _, a := range d.CmdArgs {
 		if a.Key == "from" {
-			from = &Asker{Identity: a.Vals[0], Credential: "c1", Address: "10.0.0.1:5", Node: "n1"}
+			from = &Sender{Identity: a.Vals[0], Credential: "c1", Address: "10.0.0.1:5", Node: "n1"}
 		}
 	}
 	b := h.Append(nil)
@@ -169,7 +169,7 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 			b = append(b, 0, 0, 0, 3, 99, 1, byte(s.n))
 			continue
 		}
-		b = Command{Origin: 1, Request: s.n, Asker: from, Op: parseOp(strings.Fields(line))}.Append(b)
+		b = Command{Origin: 1, Request: s.n, Sender: from, Op: parseOp(strings.Fields(line))}.Append(b)
 	}
 	s.index++
 	s.m.Begin()
@@ -188,7 +188,7 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 		fmt.Fprintf(&l, "→ session %d: %s\n", e.Session, formatEvent(e))
 	}
 	for _, x := range out.Wanted {
-		if x.Kept {
+		if x.Cached {
 			fmt.Fprintf(&l, "→ session %d: claim %d: give it back\n", x.Claim.Session, x.Claim.Sequence)
 		}
 	}
@@ -229,7 +229,7 @@ func parseOp(words []string) Op {
 	if key, value, ok := strings.Cut(o["label"], ":"); ok {
 		labels = sessions.Labels{{Key: key, Value: value}}
 	}
-	hold := Hold{Least: parseNumber(o["least"]), Most: parseNumber(o["most"])}
+	hold := Hold{Min: parseNumber(o["least"]), Max: parseNumber(o["most"])}
 	switch w[0] {
 	case "open":
 		op := &OpenSession{TTL: parseNumber(o["ttl"]), Labels: labels}
@@ -255,7 +255,7 @@ func parseOp(words []string) Op {
 		}
 		op.Primary = uint8(parseNumber(o["primary"]))
 		_, op.Any = o["any"]
-		_, op.Keep = o["keep"]
+		_, op.Cache = o["keep"]
 		if t := parseNumber(o["under"]); t != 0 {
 			op.Under = []locks.Token{locks.Token(t)}
 		}
@@ -377,7 +377,7 @@ func formatReply(p Reply) string {
 		add(p.Session != 0, "held by session %d, token %d, since %d, labels %v, place %d;",
 			p.Session, p.Token, p.Since, p.Labels, p.Position)
 		add(p.Code == CapacityMismatch && p.Message == "", "capacity %d, requested %d;", p.Number, p.Limit)
-		for _, step := range p.Circle {
+		for _, step := range p.Cycle {
 			add(true, "%q (%s);", step.Name, step.Who())
 		}
 	case p.Claim != nil:
@@ -404,7 +404,7 @@ func formatClaim(c *ClaimState) string {
 	if c.Election {
 		s += fmt.Sprintf(", term %d", c.Term)
 	}
-	if c.Kept {
+	if c.Cached {
 		s += ", a block"
 	}
 	if p := c.Predecessor; p.Token != 0 {
@@ -420,8 +420,8 @@ func formatClaim(c *ClaimState) string {
 }
 
 func heldFor(c *ClaimState) (s string) {
-	if c.Least != 0 {
-		s = fmt.Sprintf(", for at least %d ms", c.Least/sessions.Millisecond)
+	if c.Min != 0 {
+		s = fmt.Sprintf(", for at least %d ms", c.Min/sessions.Millisecond)
 	}
 	if c.Left != 0 {
 		s += fmt.Sprintf(", for %d ms", c.Left/sessions.Millisecond)

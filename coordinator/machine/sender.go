@@ -11,18 +11,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Asker identifies the client that sent a command, as seen by the node that received it.
-type Asker struct {
+// Sender identifies the client that sent a command, as seen by the node that received it.
+type Sender struct {
 	Identity   string // empty while authentication is disabled
 	Credential string // ID of the access token; empty for a certificate or no credential
 	Address    string // the client's address; empty if the node itself is the sender
 	Node       string // name of the node that received the command
 }
 
-// MaxAddress is the maximum length of Asker.Address, in bytes. Callers must truncate longer addresses.
+// MaxAddress is the maximum length of Sender.Address, in bytes. Callers must truncate longer addresses.
 const MaxAddress = 64
 
-func (a *Asker) serialize(c record.Codec) record.Codec {
+func (a *Sender) serialize(c record.Codec) record.Codec {
 	record.String(&c, &a.Identity, &a.Credential, &a.Address, &a.Node)
 	if len(a.Identity) > rbac.MaxIdentity || len(a.Credential) > rbac.MaxCredential ||
 		len(a.Address) > MaxAddress || len(a.Node) > 255 {

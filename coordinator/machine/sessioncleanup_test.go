@@ -78,7 +78,7 @@ func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
 					break
 				}
 				// Another session's request and keep-alive share an entry with the next cleanup step.
-				a.h.Heard = []KeepAlive{{Session: 2, Number: uint64(entries + 1)}}
+				a.h.KeepAlives = []KeepAlive{{Session: 2, Number: uint64(entries + 1)}}
 				free := locks.Name(fmt.Sprint("free/", entries))
 				a.entry = Command{
 					Origin:  1,

@@ -67,7 +67,7 @@ func TestSnapshotExcludesChangesMadeWhileItIsRead(t *testing.T) {
 			number++
 			a.h = Header{Elapsed: sessions.Second}
 			for id := sessions.ID(1); id <= n; id += step {
-				a.h.Heard = append(a.h.Heard, KeepAlive{Session: id, Number: number})
+				a.h.KeepAlives = append(a.h.KeepAlives, KeepAlive{Session: id, Number: number})
 			}
 			a.entry = a.h.Append(a.entry[:0])
 		}
@@ -132,7 +132,7 @@ func TestStateSizeAfterKeepAlivesIsUnchangedBySnapshotRestore(t *testing.T) {
 	for _, elapsed := range []sessions.Duration{1, sessions.Second, 1000 * sessions.Second} {
 		a.h = Header{Elapsed: elapsed}
 		for id := sessions.ID(1); id <= 10; id++ {
-			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id, Number: uint64(elapsed)})
+			a.h.KeepAlives = append(a.h.KeepAlives, KeepAlive{Session: id, Number: uint64(elapsed)})
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		a.applyEntry(t)

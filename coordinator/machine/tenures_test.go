@@ -137,7 +137,7 @@ func TestPastLockHoldersSurviveCompactionAndRestore(t *testing.T) {
 	if err := x.m.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if err := x.m.Renew(Renewal{Life: 1, Millis: x.h.Millis + 1000}); err != nil {
+	if err := x.m.Renew(Renewal{CellIncarnation: 1, Millis: x.h.Millis + 1000}); err != nil {
 		t.Fatal(err)
 	}
 	x.checkTenures("other")

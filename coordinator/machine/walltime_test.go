@@ -17,7 +17,7 @@ func TestRestoreAfterClockIsSetBackStillIssuesHigherTokens(t *testing.T) {
 		m.Commit()
 	}
 	restored := func(m *Machine, millis int64) uint64 {
-		if err := m.Renew(Renewal{Life: 1, Millis: millis}); err != nil {
+		if err := m.Renew(Renewal{CellIncarnation: 1, Millis: millis}); err != nil {
 			t.Fatal(err)
 		}
 		if m.Wall() != millis {

@@ -91,7 +91,7 @@ func (h *restoreHistory) checkNoError(err error) {
 // restoreAsReleased restores the cluster as versions up to 1.0.0 do.
 func (h *restoreHistory) restoreAsReleased() {
 	h.m = h.anyBackup()
-	h.checkNoError(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 {
+	h.checkNoError(h.m.renewWith(Renewal{CellIncarnation: 1, Millis: h.millis}, func(n uint64) uint64 {
 		return max(n+restoreCounterGap, level4Watermark(h.millis))
 	}))
 }
@@ -100,7 +100,7 @@ func (h *restoreHistory) restoreAsReleased() {
 func (h *restoreHistory) restoreCluster(m *Machine) {
 	row := m.Directory().Named("c")
 	h.m, h.cell = m, h.anyBackup()
-	h.checkNoError(m.Renew(Renewal{Life: 1, Millis: h.millis}))
+	h.checkNoError(m.Renew(Renewal{CellIncarnation: 1, Millis: h.millis}))
 	rows, err := m.RestoreCells(someNodes[0],
 		[]SavedCell{{Row: row, Backup: 7, Level: h.cell.Level(), Above: h.cell.MinCounterAfterRestore(h.millis)}})
 	h.checkNoError(err)
@@ -118,10 +118,10 @@ func (h *restoreHistory) restoreAtRandom() (string, *Machine) {
 		}
 	case 0:
 		h.m, h.cell = h.anyBackup(), nil
-		h.checkNoError(h.m.Renew(Renewal{Life: 1, Millis: h.millis}))
+		h.checkNoError(h.m.Renew(Renewal{CellIncarnation: 1, Millis: h.millis}))
 		return "snapshot restore", h.m
 	case 1:
-		h.checkNoError(h.m.Renew(Renewal{Life: 1, Millis: h.millis, InPlace: true}))
+		h.checkNoError(h.m.Renew(Renewal{CellIncarnation: 1, Millis: h.millis, InPlace: true}))
 		return "members recover", h.m
 	}
 	old := h.m.Directory().Named("c")
@@ -194,13 +194,13 @@ func TestRestoreWithWrongClockStillAdvancesTokensAndRevisions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lost := newMachine(t)
-			test.earlier.Life = 1
+			test.earlier.CellIncarnation = 1
 			if err := lost.Renew(test.earlier); err != nil {
 				t.Fatal(err)
 			}
 			restoreAt := func(millis int64) *Machine {
 				m := saveState(lost).loadMachine(t)
-				if err := m.Renew(Renewal{Life: 2, Millis: millis, Above: test.above}); err != nil {
+				if err := m.Renew(Renewal{CellIncarnation: 2, Millis: millis, Above: test.above}); err != nil {
 					t.Fatal(err)
 				}
 				return m

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// Refuses returns an error if op must be rejected because too many disks are full or a node lacks the memory, and otherwise nil.
-func (p *Peers) Refuses(op machine.Op) *api.Error {
+// Rejects returns an error if op must be rejected because too many disks are full or a node lacks the memory, and otherwise nil.
+func (p *Peers) Rejects(op machine.Op) *api.Error {
 	if t, ok := op.(*machine.Txn); ok {
 		if e := p.memory.checkTxn(t); e != nil {
 			return e
@@ -141,7 +141,7 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	shrunk := m.measuredBytes <= m.lastGCBytes-significantBytes && now-m.lastGCAt >= shrunkGCInterval
 	if short && !collected && (!wasLow || shrunk || now-m.lastGCAt >= forcedGCInterval) {
 		m.lastGCAt, m.lastGCBytes = now, m.measuredBytes
-		m.cfg.Beside.Collect(func() { m.measure(m.now(), true) })
+		m.cfg.Background.Collect(func() { m.measure(m.now(), true) })
 	}
 	if short && !wasLow && !collected {
 		return // wait for the forced collection, because the figure dates from the last collection and may include responses that are gone

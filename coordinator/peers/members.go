@@ -193,7 +193,7 @@ func (cs *memberChanger) execute(id changeRequestID, q *api.ChangeMemberRequest)
 	}
 	cs.running[id] = true
 	voter, learner := Named(cs.group.Status().Members, q.GetNode())
-	cs.cfg.Beside.Change(q, func(m raftnode.Member, err error) {
+	cs.cfg.Background.Change(q, func(m raftnode.Member, err error) {
 		delete(cs.running, id)
 		switch {
 		case errors.Is(err, raftnode.ErrNotLeader), errors.Is(err, raftnode.ErrUnknownOutcome) && !cs.cell.Leading():
@@ -242,8 +242,8 @@ type changeRejectedError struct {
 // Error returns the message for the client.
 func (e *changeRejectedError) Error() string { return e.text }
 
-// RefuseChange returns an error with which [Background.Change] can reject a membership change with the given API error code.
-func RefuseChange(code api.Code, format string, args ...any) error {
+// RejectChange returns an error with which [Background.Change] can reject a membership change with the given API error code.
+func RejectChange(code api.Code, format string, args ...any) error {
 	return &changeRejectedError{code, fmt.Sprintf(format, args...)}
 }
 
@@ -277,7 +277,7 @@ func (cs *memberChanger) promoteLearners(now time.Duration) {
 	}
 	for _, m := range cs.group.Status().Members {
 		if n := cs.reports[m.ID]; m.Learner && (n.awaitsVote || (n.healthy && cs.regainsVote(m.Name))) && now-n.receivedAt <= MaxReportAge {
-			cs.cfg.Beside.Promote(m)
+			cs.cfg.Background.Promote(m)
 			return
 		}
 	}

@@ -21,7 +21,7 @@ func (p *limitedProcess) Memory() (needed, unread, limit uint64) {
 	return p.otherMiB<<20 + uint64(p.n.machine().Store().Bytes()), 0, 100 << 20
 }
 
-func (b beside) Collect(then func()) { b.n.of.todo = append(b.n.of.todo, then) }
+func (b background) Collect(then func()) { b.n.of.todo = append(b.n.of.todo, then) }
 
 func txnOf(ops ...store.Op) *machine.Txn { return &machine.Txn{Txn: store.Txn{Success: ops}} }
 
@@ -97,7 +97,7 @@ func TestTransactionThatDoesNotFitIntoFollowerIsNotProposed(t *testing.T) {
 		for range 3 {
 			c.pass(memoryCheckInterval)
 		}
-		if e := c.nodes[0].Refuses(x.txn); e.GetCode() != x.want {
+		if e := c.nodes[0].Rejects(x.txn); e.GetCode() != x.want {
 			t.Errorf("%s beside %d MiB: got %v, want %v", x.name, x.otherMiB, e, x.want)
 		}
 	}

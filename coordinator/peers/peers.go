@@ -11,18 +11,18 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas, CellSizes,
-// Connections, Damage and Site.
+// Config configures Peers. All fields are required, except Exposed, Settings, FrontendCells, Replicas, ProvenReplicas,
+// CellSizes, Connections, Damage and Site.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
 
-	Self     raftnode.AdvertisedAddress // this node's ID, name, peer address and start count
-	Endpoint string                     // the address of this node's client port
-	Exposed  string                     // the client address, if other machines can reach it and that deserves a warning
-	Version  string                     // the version of this binary
-	Settings store.Settings             // the cell's initial settings
-	Doors    string                     // the enabled frontends; see [api.NodeStatus]
+	Self          raftnode.AdvertisedAddress // this node's ID, name, peer address and start count
+	Endpoint      string                     // the address of this node's client port
+	Exposed       string                     // the client address, if other machines can reach it and that deserves a warning
+	Version       string                     // the version of this binary
+	Settings      store.Settings             // the cell's initial settings
+	FrontendCells string                     // the enabled frontends; see [api.NodeStatus]
 	// Replicas describes this node's replicas of all cells, for [Peers.Survey]. It is set only for the default cell.
 	Replicas func() []*api.CellReplica
 	// ProvenReplicas is like Replicas, for [Peers.SurveyProofs]. It adds each replica's last write proof, and starts the next.
@@ -41,9 +41,9 @@ type Config struct {
 	Now  func() time.Duration // returns the time since this replica started
 	Wall func() int64         // returns the node's wall clock, in Unix milliseconds
 
-	Node   Node
-	Beside Background
-	Log    Log
+	Node       Node
+	Background Background
+	Log        Log
 }
 
 // Group is the cell's Raft group on this node.
@@ -96,8 +96,8 @@ type Background interface {
 	// Hash hashes the chunks that next returns, one chunk per turn, and passes the sum to took. It aborts if next returns ok ==
 	// false.
 	Hash(next func(buf []byte) (piece []byte, last, ok bool), took func([sha256.Size]byte))
-	// Distrust stops the node because its state differed from the majority's at the given log index.
-	Distrust(index uint64)
+	// StopDiverged stops the node because its state differed from the majority's at the given log index.
+	StopDiverged(index uint64)
 	// HandOver transfers leadership from this node to another node, and calls failed if the transfer fails.
 	HandOver(to raftnode.NodeID, failed func(error))
 	// Change executes a membership change on the leader, one change at a time. done receives the affected member.

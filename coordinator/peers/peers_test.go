@@ -31,7 +31,7 @@ type node struct {
 	*Peers
 	of          *trio
 	ahead       time.Duration // of its wall clock
-	distrusted  uint64
+	divergedAt  uint64
 	down        bool                         // it has no ticks
 	cut         raftnode.NodeID              // what it sends there is lost
 	changing    func(raftnode.Member, error) // ends the change that it makes
@@ -62,7 +62,7 @@ func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) 
 		t.Cleanup(own.Machine().Close)
 		n.Peers = New(Config{
 			Cell: own, Self: raftnode.AdvertisedAddress{Node: id, Name: fmt.Sprint("n", uint64(id))}, Endpoint: "h:1", Version: "test",
-			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Beside: beside{n: n}, Log: process{},
+			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Background: background{n: n}, Log: process{},
 			Replicas: func() []*api.CellReplica { return []*api.CellReplica{{}} }, Site: &n.site,
 			Connected: func(id raftnode.NodeID) bool { return id != n.unreachable },
 		})
@@ -146,24 +146,24 @@ func (process) Info(string, ...any)                    {}
 func (process) Warn(string, ...any)                    {}
 func (process) Error(string, ...any)                   {}
 
-type beside struct {
+type background struct {
 	Background
 	n *node
 }
 
-func (beside) NotePlaces([]raftnode.AdvertisedAddress) {}
-func (b beside) Distrust(index uint64)                 { b.n.distrusted = index }
+func (background) NotePlaces([]raftnode.AdvertisedAddress) {}
+func (b background) StopDiverged(index uint64)             { b.n.divergedAt = index }
 
-func (b beside) Change(_ *api.ChangeMemberRequest, done func(raftnode.Member, error)) {
+func (b background) Change(_ *api.ChangeMemberRequest, done func(raftnode.Member, error)) {
 	b.n.changing = done
 }
 
-func (b beside) HandOver(to raftnode.NodeID, failed func(error)) {
+func (b background) HandOver(to raftnode.NodeID, failed func(error)) {
 	b.n.handedTo = append(b.n.handedTo, to)
 	b.n.of.todo = append(b.n.of.todo, func() { failed(errors.New("it is behind")) })
 }
 
-func (b beside) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.Size]byte)) {
+func (b background) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.Size]byte)) {
 	b.n.of.todo = append(b.n.of.todo, func() {
 		sum := sha256.New()
 		for last := false; !last; {
@@ -273,10 +273,10 @@ func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 	tx.Commit()
 	c.pass(consistencyCheckInterval)
 	for i, n := range c.nodes {
-		if (n.distrusted != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
+		if (n.divergedAt != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
 			t.Errorf("%s stopped at entry %d and reports n3 as diverged at entry %d (0 means never), "+
 				"want only n3 to stop and every node to report n3 as diverged",
-				n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes()[2].GetDiffersIndex())
+				n.cfg.Self.Name, n.divergedAt, n.Overview().GetNodes()[2].GetDiffersIndex())
 		}
 	}
 }
@@ -285,15 +285,15 @@ func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 // transfer failed.
 func TestFailedLeadershipTransferReportsItsReason(t *testing.T) {
 	c := newTrio(t)
-	errand, e := c.nodes[1].Transfer("n3")
+	poll, e := c.nodes[1].Transfer("n3")
 	if e != nil {
 		t.Fatalf("the leadership transfer was rejected: %v", e)
 	}
-	if r := errand(false); r != nil {
+	if r := poll(false); r != nil {
 		t.Fatalf("the leadership transfer finished immediately with %v, want it pending", r)
 	}
 	c.run()
-	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` ||
+	if e := poll(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` ||
 		len(c.nodes[1].transfers.pending) != 0 {
 		t.Errorf("the transfer returned %v and left %d pending transfers, want the leader's reason \"it is behind\" and 0",
 			e, len(c.nodes[1].transfers.pending))

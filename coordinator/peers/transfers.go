@@ -85,7 +85,7 @@ func (ts *leaderTransfers) startTransfer(requester, to raftnode.NodeID) {
 	if to == ts.self {
 		return
 	}
-	ts.cfg.Beside.HandOver(to, func(err error) {
+	ts.cfg.Background.HandOver(to, func(err error) {
 		if requester == ts.self {
 			ts.failPending(to, err.Error())
 			return

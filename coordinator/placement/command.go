@@ -150,7 +150,7 @@ func (k Cluster) prepareMove(op *machine.ChangeCell, c *machine.CellRow, q *api.
 	case at < 0:
 		return rejectf("cell %s is not on node %.80q: it runs on %s", c.Name, from, strings.Join(current, ", "))
 	case from == to:
-		op.Change, op.Stay = machine.CopyCell, c.Wanted[at].Stay
+		op.Change, op.Incarnation = machine.CopyCell, c.Wanted[at].Incarnation
 		return nil
 	case slices.Contains(current, to):
 		return rejectf("cell %s is already on %s: to run it on fewer nodes, list them with --on", c.Name, to)

@@ -15,7 +15,9 @@ func someCluster() Cluster {
 		Number: 2,
 		Name:   "billing",
 		On:     []string{"n1", "n2", "n4"},
-		Wanted: []machine.Seat{{Node: 1, Name: "n1", Stay: 1}, {Node: 2, Name: "n2", Stay: 2}, {Node: 4, Name: "n4", Stay: 3}},
+		Wanted: []machine.Seat{
+			{Node: 1, Name: "n1", Incarnation: 1}, {Node: 2, Name: "n2", Incarnation: 2}, {Node: 4, Name: "n4", Incarnation: 3},
+		},
 	}}}}
 	var replicas []*api.CellReplica
 	for i := 1; i <= 6; i++ {

@@ -106,7 +106,7 @@ func describeCell(
 		default:
 			info.Settled = false
 		}
-		info.Settled = info.Settled && (c.Number == defaultCellNumber || slices.Contains(leader.GetVoters(), uint32(s.Stay)))
+		info.Settled = info.Settled && (c.Number == defaultCellNumber || slices.Contains(leader.GetVoters(), uint32(s.Incarnation)))
 	}
 	established := newest.GetTerm() > 1
 	if leader == nil && established && c.Number != defaultCellNumber && 2*len(info.Endpoints) <= len(c.Wanted) {
@@ -121,7 +121,7 @@ func describeCell(
 // replicaOf returns the reported status of the replica assigned by s, or nil.
 func replicaOf(replicas []*api.CellReplica, s machine.Seat) *api.CellReplica {
 	for _, r := range replicas {
-		if r.GetNode() == s.Name && r.GetStay() == uint32(s.Stay) {
+		if r.GetNode() == s.Name && r.GetStay() == uint32(s.Incarnation) {
 			return r
 		}
 	}

@@ -10,10 +10,10 @@ import (
 // Node describes a node's local replicas of the cells other than the default cell.
 type Node struct {
 	ID raftnode.NodeID
-	// Stays and Seen are the replica incarnations and the directory version that are stored on the node's disk; see
+	// Incarnations and Seen are the replica incarnations and the directory version that are stored on the node's disk; see
 	// [raftnode.Incarnations].
-	Stays []raftnode.Incarnation
-	Seen  uint64
+	Incarnations []raftnode.Incarnation
+	Seen         uint64
 	// Started reports whether a replica is running, or has failed, in this process.
 	Started func(raftnode.Incarnation) bool
 }
@@ -33,9 +33,9 @@ const (
 
 // Step is one action that a node must perform on one replica.
 type Step struct {
-	Action  Action
-	Stay    raftnode.Incarnation
-	Version uint64 // the directory version on which the step is based
+	Action      Action
+	Incarnation raftnode.Incarnation
+	Version     uint64 // the directory version on which the step is based
 	// Origin is the cell's row if the action starts an initial member without data, which bootstraps the cell. Other replicas
 	// without data wait for the leader.
 	Origin *machine.CellRow
@@ -49,7 +49,7 @@ func NextSteps(d *machine.Directory, n Node) (steps []Step) {
 	do := func(a Action, x raftnode.Incarnation, origin *machine.CellRow) {
 		steps = append(steps, Step{a, x, d.Version, origin})
 	}
-	for _, x := range n.Stays {
+	for _, x := range n.Incarnations {
 		c, seat := d.Find(uint64(x.Group)), matchSeat(n.ID, x.Number)
 		switch {
 		case x.Condemned:
@@ -69,7 +69,7 @@ func NextSteps(d *machine.Directory, n Node) (steps []Step) {
 		for _, s := range c.Left {
 			x := incarnationOf(c, s)
 			switch {
-			case s.Node != uint64(n.ID) || slices.ContainsFunc(n.Stays, func(y raftnode.Incarnation) bool {
+			case s.Node != uint64(n.ID) || slices.ContainsFunc(n.Incarnations, func(y raftnode.Incarnation) bool {
 				return y.Group == x.Group && (c.Ended || y.Number == x.Number)
 			}):
 			case n.Seen < c.Changed:
@@ -78,7 +78,8 @@ func NextSteps(d *machine.Directory, n Node) (steps []Step) {
 				do(Gone, x, nil)
 			}
 		}
-		if s, ok := SeatOf(c, n.ID); ok && !slices.ContainsFunc(n.Stays, func(x raftnode.Incarnation) bool { return x.Cell == c.Name }) {
+		isOfCell := func(x raftnode.Incarnation) bool { return x.Cell == c.Name }
+		if s, ok := SeatOf(c, n.ID); ok && !slices.ContainsFunc(n.Incarnations, isOfCell) {
 			do(Add, incarnationOf(c, s), nil)
 		}
 	}
@@ -101,17 +102,17 @@ func SeatOf(c *machine.CellRow, node raftnode.NodeID) (machine.Seat, bool) {
 	return machine.Seat{}, false
 }
 
-func matchSeat(node raftnode.NodeID, stay uint16) func(machine.Seat) bool {
-	return func(s machine.Seat) bool { return s.Node == uint64(node) && s.Stay == stay }
+func matchSeat(node raftnode.NodeID, incarnation uint16) func(machine.Seat) bool {
+	return func(s machine.Seat) bool { return s.Node == uint64(node) && s.Incarnation == incarnation }
 }
 
 func incarnationOf(c *machine.CellRow, s machine.Seat) raftnode.Incarnation {
-	return raftnode.Incarnation{Cell: c.Name, Group: raftnode.GroupID(c.Number), Number: s.Stay}
+	return raftnode.Incarnation{Cell: c.Name, Group: raftnode.GroupID(c.Number), Number: s.Incarnation}
 }
 
 // memberOf returns the Raft member for a replica assignment. The member has no address, because addresses belong to nodes.
 func memberOf(s machine.Seat) raftnode.Member {
-	return raftnode.Member{ID: raftnode.ReplicaID(raftnode.NodeID(s.Node), s.Stay), Name: s.Name}
+	return raftnode.Member{ID: raftnode.ReplicaID(raftnode.NodeID(s.Node), s.Incarnation), Name: s.Name}
 }
 
 // Founders returns the initial members of a cell.

@@ -34,7 +34,7 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 	if c == nil || len(c.Wanted) == 0 || !s.Leading || s.Joint {
 		return next, false
 	}
-	newer := func(id raftnode.NodeID) bool { return id.Incarnation() > c.Stays }
+	newer := func(id raftnode.NodeID) bool { return id.Incarnation() > c.LastIncarnation }
 	if slices.ContainsFunc(removed, newer) || slices.ContainsFunc(s.Members, func(m raftnode.Member) bool { return newer(m.ID) }) {
 		return next, false
 	}

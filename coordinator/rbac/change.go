@@ -25,20 +25,20 @@ var (
 	ErrInvalid = errors.New("invalid")
 )
 
-// Refusal is the error for a rejected change. It combines one of this package's Err values with a message for the user.
-type Refusal struct {
+// Rejection is the error for a rejected change. It combines one of this package's Err values with a message for the user.
+type Rejection struct {
 	Kind    error // one of this package's Err values
 	message string
 }
 
 // Error returns the message for the user.
-func (r *Refusal) Error() string { return r.message }
+func (r *Rejection) Error() string { return r.message }
 
 // Unwrap returns the kind of rejection, such as ErrDenied.
-func (r *Refusal) Unwrap() error { return r.Kind }
+func (r *Rejection) Unwrap() error { return r.Kind }
 
 func reject(kind error, format string, args ...any) error {
-	return &Refusal{kind, fmt.Sprintf(format, args...)}
+	return &Rejection{kind, fmt.Sprintf(format, args...)}
 }
 
 // Row is an encoded record that a change has written. A nil Value means that the record was deleted.
@@ -127,7 +127,7 @@ func (e *editor) remove(key string) {
 // requireAdminOf returns ErrDenied unless the actor administers all identities in the range.
 func (e *editor) requireAdminOf(names Range) error {
 	if need := (Need{Identities, Admin, names}); !e.unrestricted && !e.actorPermissions.May(need) {
-		return reject(ErrDenied, "%s", need.Refusal(e.actor))
+		return reject(ErrDenied, "%s", need.Rejection(e.actor))
 	}
 	return nil
 }

@@ -407,13 +407,13 @@ func TestAuthResetReplacesAllCredentialsWithOneAdminCredential(t *testing.T) {
 // whichever permission it lacks. For other clients, the denial names their identity.
 func TestDenialMessageNamesIdentityOrAsksAnonymousClientForToken(t *testing.T) {
 	need := Need{Locks, Acquire, Exactly("x")}
-	if text := need.Refusal(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {
+	if text := need.Rejection(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {
 		t.Errorf("the denial for an anonymous client is %q, want it to name the permission and ask for an access token", text)
 	}
-	if text := need.Refusal("team-a/cron"); text != "team-a/cron may not acquire locks exactly x" {
+	if text := need.Rejection("team-a/cron"); text != "team-a/cron may not acquire locks exactly x" {
 		t.Errorf("the denial for team-a/cron is %q, want only the identity and the missing permission", text)
 	}
-	if text := (Need{Locks, Acquire, Exactly(strings.Repeat("x", 2*maxDenialBytes))}).Refusal("me"); len(text) > maxDenialBytes+50 {
+	if text := (Need{Locks, Acquire, Exactly(strings.Repeat("x", 2*maxDenialBytes))}).Rejection("me"); len(text) > maxDenialBytes+50 {
 		t.Errorf("the denial for a long name has %d bytes, want at most %d", len(text), maxDenialBytes+50)
 	}
 }

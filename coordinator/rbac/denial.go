@@ -12,7 +12,7 @@ const (
 )
 
 // ExplainDenial returns the message for an identity whose permissions do not cover a need. The message says which names the identity may
-// use instead, or else how to get the permission. Unlike [Need.Refusal], this text is never stored, so it can change between versions.
+// use instead, or else how to get the permission. Unlike [Need.Rejection], this text is never stored, so it can change between versions.
 func (h *Permissions) ExplainDenial(identity string, n Need) string {
 	verb, plural, names := n.Verb.String(), n.Kind.String(), n.Names
 	isJob := n.Kind == Keys && isJobRecords(names)

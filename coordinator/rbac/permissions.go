@@ -21,9 +21,9 @@ func (n Need) String() string { return Rule{n.Kind, n.Verb, n.Names}.String() }
 // maxDenialBytes limits how much of a need's text a denial message quotes.
 const maxDenialBytes = 600
 
-// Refusal returns the "permission denied" message for an identity that lacks this permission. For anonymous clients it adds how
+// Rejection returns the "permission denied" message for an identity that lacks this permission. For anonymous clients it adds how
 // to authenticate.
-func (n Need) Refusal(identity string) string {
+func (n Need) Rejection(identity string) string {
 	text := n.String()
 	if len(text) > maxDenialBytes {
 		text = text[:maxDenialBytes] + "…"

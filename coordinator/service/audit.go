@@ -125,8 +125,8 @@ func encodeAuditEvent(e *machine.AuditEvent) *api.AuditEvent {
 
 // SubmitInternal submits a command on behalf of the node itself, and logs the audit events that result.
 func (s *Service) SubmitInternal(op machine.Op, done func(machine.Reply, error)) {
-	from := &machine.Asker{Node: s.cfg.NodeName}
-	s.cell.SubmitCommand(s.now(), machine.Command{Asker: from, Op: op}, func(p machine.Reply, err error) {
+	from := &machine.Sender{Node: s.cfg.NodeName}
+	s.cell.SubmitCommand(s.now(), machine.Command{Sender: from, Op: op}, func(p machine.Reply, err error) {
 		s.logAudit(from, p.Audit)
 		done(p, err)
 	})
@@ -137,11 +137,11 @@ func (s *Service) SubmitInternal(op machine.Op, done func(machine.Reply, error))
 func (s *Service) RecordAuditEvent(
 	c Caller, from fmt.Stringer, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, e *api.Error),
 ) {
-	asker := &machine.Asker{Node: s.cfg.NodeName}
+	sender := &machine.Sender{Node: s.cfg.NodeName}
 	if c != nil {
-		asker = s.authorizer.auditActor(c, from)
+		sender = s.authorizer.auditActor(c, from)
 	}
-	s.recordAuditEvent(asker, authRevision, o, func(outdated bool, err error) {
+	s.recordAuditEvent(sender, authRevision, o, func(outdated bool, err error) {
 		if err != nil {
 			f(false, s.reads.readIndexError(err))
 		} else {
@@ -152,8 +152,8 @@ func (s *Service) RecordAuditEvent(
 
 // recordAuditEvent records in the audit log an action that is not itself a log command, and then calls f. After an error,
 // only the node's own log is certain to have the event.
-func (l *eventLoop) recordAuditEvent(from *machine.Asker, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, err error)) {
-	l.cell.SubmitCommand(l.now(), machine.Command{Judged: authRevision, Asker: from, Op: o}, func(p machine.Reply, err error) {
+func (l *eventLoop) recordAuditEvent(from *machine.Sender, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, err error)) {
+	l.cell.SubmitCommand(l.now(), machine.Command{AuthRevision: authRevision, Sender: from, Op: o}, func(p machine.Reply, err error) {
 		if err != nil {
 			p.Audit = []machine.AuditEvent{{
 				Revision: l.machine().Store().Revision(),
@@ -171,11 +171,11 @@ func (l *eventLoop) recordAuditEvent(from *machine.Asker, authRevision uint64, o
 
 // logAudit writes each audit event to the log of the node that received the request. It fills in the sender if an event has
 // none.
-func (l *eventLoop) logAudit(from *machine.Asker, events []machine.AuditEvent) {
+func (l *eventLoop) logAudit(from *machine.Sender, events []machine.AuditEvent) {
 	for i := range events {
 		e := &events[i]
 		if from != nil {
-			e.Asker = *from
+			e.Sender = *from
 		}
 		fields := []any{"revision", e.Revision, "action", string(e.Action), "kind", e.Kind.String(), "name", e.Name}
 		for _, x := range [...]struct {

@@ -67,7 +67,7 @@ func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {
 		waiting := attach(caller, 2, nil)
 		turn()
 		if tc.expires {
-			caller.last.Identity, caller.last.Refusal = rbac.Anonymous, &api.Error{Code: api.Code_UNAUTHENTICATED}
+			caller.last.Identity, caller.last.Rejection = rbac.Anonymous, &api.Error{Code: api.Code_UNAUTHENTICATED}
 		}
 		adoption, _ := n.cell.Propose(n.now, 1<<20)
 		for _, entry := range adoption {

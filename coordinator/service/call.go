@@ -21,8 +21,8 @@ type Call struct {
 	// WithHello is set if the request arrived in the same message as its stream's hello.
 	WithHello bool
 
-	// Heard holds the result of a unary keep-alive, because api.Response has no field for that result.
-	Heard *api.KeepAliveResponse
+	// KeepAliveResponse holds the result of a unary keep-alive, because api.Response has no field for that result.
+	KeepAliveResponse *api.KeepAliveResponse
 	// Sender reports whether the client gave up on the call during a stall. A write that has not reached a leader yet is then
 	// dropped, unless it releases a lock or a session. If Sender is nil, the client never gives up.
 	Sender interface{ Abandoned() bool }
@@ -168,5 +168,5 @@ type Standing struct {
 	Certified  bool             // the caller was authenticated by a client certificate
 	Expires    int64            // expiry of the caller's JWT or client certificate in Unix milliseconds, or 0
 	Renewal    int64            // Unix milliseconds from which on the caller's client certificate expires soon, or 0
-	Refusal    *api.Error       // why the credential is invalid; Identity is then the anonymous identity
+	Rejection  *api.Error       // why the credential is invalid; Identity is then the anonymous identity
 }

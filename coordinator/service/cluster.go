@@ -13,9 +13,9 @@ import (
 // three kinds is counted separately.
 const maxClusterOps = 16
 
-// Errand polls an operation that involves other nodes. It returns the response, or nil if the operation is still running. If
+// Poll polls an operation that involves other nodes. It returns the response, or nil if the operation is still running. If
 // last is set, this is the final poll, and it returns the error for a node that is stopping.
-type Errand = func(last bool) *api.Response
+type Poll = func(last bool) *api.Response
 
 // Peers provides the node's view of the other nodes, and the operations that involve them.
 type Peers interface {
@@ -25,25 +25,25 @@ type Peers interface {
 	Overview() *api.StatusResponse
 	// NotEnabled returns the error for a request that needs a higher feature level.
 	NotEnabled() *api.Error
-	// Refuses returns the reason why a command cannot be stored, or nil if the command is acceptable.
-	Refuses(op machine.Op) *api.Error
+	// Rejects returns the reason why a command cannot be stored, or nil if the command is acceptable.
+	Rejects(op machine.Op) *api.Error
 	// Transfer starts to transfer the Raft leadership to the named node.
-	Transfer(node string) (Errand, *api.Error)
+	Transfer(node string) (Poll, *api.Error)
 	// CheckChange validates a membership change.
 	CheckChange(q *api.ChangeMemberRequest) *api.Error
 	// Change starts a membership change.
-	Change(q *api.ChangeMemberRequest) Errand
+	Change(q *api.ChangeMemberRequest) Poll
 	// Gather collects the state hashes that all nodes compute for the Hash command that is being applied.
-	Gather() Errand
+	Gather() Poll
 }
 
 // clusterHandler serves requests about the cell and its nodes: status, leadership transfer and membership.
 type clusterHandler struct{ *eventLoop }
 
 // awaitResponse polls errand until it returns a response, and passes that response to then.
-func (cl *clusterHandler) awaitResponse(c *Call, errand Errand, then func(*api.Response)) {
+func (cl *clusterHandler) awaitResponse(c *Call, poll Poll, then func(*api.Response)) {
 	cl.polled.add(c, func(last bool) bool {
-		r := errand(last)
+		r := poll(last)
 		switch {
 		case last:
 			c.Respond(r)
@@ -70,7 +70,7 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 		cl.reply(c, answer)
 		return
 	}
-	cl.cfg.Node.Look(c.Caller, func(list []*api.Look) {
+	cl.cfg.Node.Warnings(c.Caller, func(list []*api.Look) {
 		r.Looked, r.CellsChecked = true, true
 		for _, w := range list {
 			switch w.GetWhat() { // scripts take any entry of Looks for an unhealthy cluster
@@ -131,12 +131,12 @@ func (cl *clusterHandler) transferLeader(c *Call, q *api.TransferLeaderRequest) 
 		cl.reject(c, apierror.Overloaded("too many leadership transfers are in progress (limit %d)", maxClusterOps))
 		return
 	}
-	errand, e := cl.cfg.Peers.Transfer(q.GetNode())
+	poll, e := cl.cfg.Peers.Transfer(q.GetNode())
 	if e != nil {
 		cl.reject(c, e)
 		return
 	}
-	cl.awaitResponse(c, errand, func(r *api.Response) { cl.reply(c, r) })
+	cl.awaitResponse(c, poll, func(r *api.Response) { cl.reply(c, r) })
 }
 
 // changeMember performs a membership change. The audit log records the change before it begins, and records the outcome before

@@ -91,18 +91,18 @@ func (n *contentionNotifier) notifyFirstWaiters(list []machine.Wanted) {
 	for _, w := range list {
 		st, g := n.sessionStreams.streams[w.Claim.Session], n.grants[w.Claim]
 		asked := g != nil && g.stream == st
-		if st == nil || (!w.Kept && (!asked || g.waiters > 0)) {
+		if st == nil || (!w.Cached && (!asked || g.waiters > 0)) {
 			continue
 		}
 		waiters, first, held := n.queueBehind(w.Claim)
-		if !held || (!w.Kept && waiters == 0) {
+		if !held || (!w.Cached && waiters == 0) {
 			continue
 		}
 		if !asked {
 			g = &contentionWatch{}
 		}
 		r := g.newNotification(w.Claim, waiters, first)
-		r.GetContention().GiveBack = w.Kept
+		r.GetContention().GiveBack = w.Cached
 		n.pushToStream(st, r)
 	}
 }

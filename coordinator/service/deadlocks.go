@@ -18,8 +18,8 @@ const (
 // describeDeadlock adds the wait cycle to a deadlock error. It hides the locks that the caller may not see.
 func describeDeadlock(e *api.Error, p *machine.Reply, isVisible func(locks.Name) bool) {
 	var words []string
-	for i, l := range p.Circle {
-		if left := int(p.Number) - len(p.Circle); left > 0 && i == len(p.Circle)-1 {
+	for i, l := range p.Cycle {
+		if left := int(p.Number) - len(p.Cycle); left > 0 && i == len(p.Cycle)-1 {
 			words = append(words, fmt.Sprintf("%d more", left))
 		}
 		if !isVisible(l.Name) {

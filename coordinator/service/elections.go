@@ -29,7 +29,7 @@ func encodeCandidacy(d *machine.ClaimState, revision uint64) *api.CampaignRespon
 	a := &api.CampaignResponse{
 		Session: uint64(d.ID.Session), Sequence: uint64(d.ID.Sequence), State: api.ClaimState_CLAIM_QUEUED,
 		Revision: revision, Position: uint32(d.Position), Name: string(d.Names[0]), LockDelayMs: millis(d.Delay),
-		AtLeastMs: millis(d.Least), AtMostMs: optionalMillis(d.Left),
+		AtLeastMs: millis(d.Min), AtMostMs: optionalMillis(d.Left),
 	}
 	if d.Granted {
 		a.State, a.Token, a.Term = api.ClaimState_CLAIM_GRANTED, uint64(d.Token), d.Term

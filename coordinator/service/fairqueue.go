@@ -74,7 +74,7 @@ func (n *fairQueue) runTimeSlice() {
 		} else {
 			n.roundRobin = append(n.roundRobin, q)
 		}
-		if n.now()-began >= n.cfg.CrowdedStay {
+		if n.now()-began >= n.cfg.MaxTurnTime {
 			return
 		}
 	}

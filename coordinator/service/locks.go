@@ -27,7 +27,7 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 	labels, e := decodeLabels(q.GetLabels())
 	op := &machine.Acquire{
 		Request: decodeRequestID(q), Items: items, Try: q.GetTry(), Wait: q.GetWaitMs(), Delay: q.GetLockDelayMs(), Labels: labels,
-		Hold: decodeHoldLimits(q), Any: q.GetAny() && len(items) > 1, Keep: q.GetKeep(),
+		Hold: decodeHoldLimits(q), Any: q.GetAny() && len(items) > 1, Cache: q.GetKeep(),
 	}
 	if first := locks.Name(q.GetItems()[0].GetName()); !op.Any {
 		op.Primary = uint8(slices.IndexFunc(items, func(it locks.Item) bool { return it.Name == first }))
@@ -87,7 +87,7 @@ func decodeHoldLimits(q interface {
 	GetAtLeastMs() uint64
 	GetAtMostMs() uint64
 }) machine.Hold {
-	return machine.Hold{Least: q.GetAtLeastMs(), Most: q.GetAtMostMs()}
+	return machine.Hold{Min: q.GetAtLeastMs(), Max: q.GetAtMostMs()}
 }
 
 func encodeAcquire(s *Service, c *Call, p machine.Reply) *api.Response {
@@ -123,9 +123,9 @@ func encodeLockClaim(d *machine.ClaimState, revision uint64) *api.AcquireRespons
 	a := &api.AcquireResponse{
 		Session: uint64(d.ID.Session), Sequence: uint64(d.ID.Sequence), State: api.ClaimState_CLAIM_QUEUED,
 		Revision: revision, Position: uint32(d.Position), Names: make([]string, len(d.Names)),
-		AtLeastMs: millis(d.Least), AtMostMs: optionalMillis(d.Left), Any: d.Any,
+		AtLeastMs: millis(d.Min), AtMostMs: optionalMillis(d.Left), Any: d.Any,
 	}
-	if d.Kept {
+	if d.Cached {
 		a.Tokens = locks.TokenBlockSize
 	}
 	for i, n := range d.Names {
@@ -302,7 +302,7 @@ func (in *queryHandler) lockInfo(n locks.Name, r locks.Record, mod uint64, see i
 			Permits:       h.Permits,
 			AtMostMs:      in.holdRemainingMillis(h.Hold),
 			Identity:      see(in.sessionOwner(h.Identity, h.Claim)),
-			Kept:          h.Kept,
+			Kept:          h.Cached,
 			Value:         []byte(h.Value),
 		})
 	}

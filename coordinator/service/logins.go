@@ -158,7 +158,7 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 	token := accesstoken.New(random)
 	op := &machine.Login{Login: rbac.Login{ID: token.ID(), Identity: known.Identity, Hash: token.Hash(), Salt: known.Salt}}
 	from := ls.authorizer.auditActor(c.Caller, c.Address)
-	ls.cell.SubmitCommand(ls.now(), machine.Command{Asker: from, Op: op}, func(p machine.Reply, err error) {
+	ls.cell.SubmitCommand(ls.now(), machine.Command{Sender: from, Op: op}, func(p machine.Reply, err error) {
 		ls.logAudit(from, p.Audit)
 		switch {
 		case err != nil:

@@ -33,7 +33,7 @@ const (
 
 // Authorize decides about a request that needs a valid credential, or none at all, and the given permissions.
 func (p Principal) Authorize(needs ...rbac.Need) Decision {
-	if p.Standing == unrestricted || (p.Refusal == nil && p.Held.Missing(needs) == nil) {
+	if p.Standing == unrestricted || (p.Rejection == nil && p.Held.Missing(needs) == nil) {
 		return Allow
 	}
 	return onViolation(p.Mode)

@@ -19,8 +19,8 @@ func (a *rbacHandler) whoAmI(c *Call, _ *api.WhoAmIRequest) {
 	a.reads.runAfterCatchUp(c, func() {
 		t, now := a.machine().Rights(), int64(a.machine().Now())
 		who := c.Caller.Under(t, now)
-		if who.Refusal != nil {
-			a.reject(c, who.Refusal)
+		if who.Rejection != nil {
+			a.reject(c, who.Rejection)
 			return
 		}
 		r := &api.WhoAmIResponse{Identity: who.Identity, Credential: who.Credential, Mode: api.RightsMode(t.Mode())}

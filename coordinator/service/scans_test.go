@@ -37,7 +37,7 @@ func TestHistoryThatCompactionOvertakesHasNoGap(t *testing.T) {
 	const terms = 4 * maxHistoryStepRevisions
 	for turns := 1; ; turns++ {
 		n := newNode(t, 1)
-		n.service.backlog.cfg.CrowdedStay = 0 // one step in each turn
+		n.service.backlog.cfg.MaxTurnTime = 0 // one step in each turn
 		session := n.ask("open_session", &api.OpenSessionRequest{TtlMs: 60_000, Nonce: []byte("0123456789abcdef")})
 		id := session.answer.GetOpenSession().GetSession()
 		for i := uint64(0); i < 2*terms; i += 2 {

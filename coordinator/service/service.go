@@ -24,8 +24,8 @@ type Config struct {
 	Wall func() int64         // the node's own clock, in Unix milliseconds
 	// WatchStall is how long a client may leave the events of its watches unread.
 	WatchStall time.Duration
-	// CrowdedStay limits the time spent on queued requests in one turn, so that new proposals are not delayed.
-	CrowdedStay time.Duration
+	// MaxTurnTime limits the time spent on queued requests in one turn, so that new proposals are not delayed.
+	MaxTurnTime time.Duration
 	// Questions is the largest burst of ReadIndex requests that rechecks of denied requests may cause. Each tick allows one more
 	// request.
 	Questions int
@@ -48,9 +48,9 @@ type Config struct {
 	PlanRun func(c *Call, q *api.PlanRunRequest, record *api.KeyValue, clock *api.CellClock)
 
 	// The remaining callbacks update metrics.
-	Delivered func(events int)                     // counts events sent to watches
-	Lagging   func()                               // counts watches that fell too far behind
-	Beyond    func(quota string, of rbac.Resource) // counts requests rejected by a quota
+	Delivered       func(events int)                     // counts events sent to watches
+	Lagging         func()                               // counts watches that fell too far behind
+	OnQuotaExceeded func(quota string, of rbac.Resource) // counts requests rejected by a quota
 }
 
 // Node is the server process that hosts a Service.
@@ -63,14 +63,14 @@ type Node interface {
 	ReadIndex(done func(error)) error
 	// Stopping reports whether the node is shutting down, and accepts only requests that release something.
 	Stopping() bool
-	// Show publishes the store's current revision to other goroutines. It is called before any response carries that revision.
-	Show()
-	// Follow publishes a new permission table, which authorizes the requests that are prepared from now on. It returns the
+	// PublishRevision publishes the store's current revision to other goroutines. It is called before any response carries that revision.
+	PublishRevision()
+	// PublishPermissions publishes a new permission table, which authorizes the requests that are prepared from now on. It returns the
 	// number of the most recently opened stream.
-	Follow(t *rbac.Table) (opened uint64)
-	// Look computes, outside the event loop, the status warnings that the caller may see, and passes them to then in a later
+	PublishPermissions(t *rbac.Table) (opened uint64)
+	// Warnings computes, outside the event loop, the status warnings that the caller may see, and passes them to then in a later
 	// turn.
-	Look(c Caller, then func([]*api.Look))
+	Warnings(c Caller, then func([]*api.Look))
 	// Panicked reports a recovered panic while its stack is still available. c is nil if no client request caused the panic.
 	Panicked(p any, c *Call)
 }

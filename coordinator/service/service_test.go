@@ -50,7 +50,7 @@ func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node 
 	tb.Cleanup(n.cell.Machine().Close)
 	n.service = New(Config{
 		Cell: n.cell, CellName: "default", NodeName: "n1", Now: func() time.Duration { return n.now }, Wall: wall,
-		WatchStall: time.Second, CrowdedStay: 3 * time.Millisecond, Questions: questions,
+		WatchStall: time.Second, MaxTurnTime: 3 * time.Millisecond, Questions: questions,
 		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n, Log: n,
 		Delivered: func(int) {},
 	})
@@ -59,14 +59,14 @@ func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node 
 	return n
 }
 
-func (n *node) Submit(items ...Item)           { n.inbox = append(n.inbox, items...) }
-func (n *node) Wake() *api.Error               { return nil }
-func (n *node) Stopping() bool                 { return false }
-func (n *node) Show()                          {}
-func (n *node) Follow(*rbac.Table) uint64      { return 0 }
-func (n *node) Look(Caller, func([]*api.Look)) {}
-func (n *node) Panicked(p any, _ *Call)        { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
-func (n *node) Refuses(machine.Op) *api.Error  { return nil }
+func (n *node) Submit(items ...Item)                  { n.inbox = append(n.inbox, items...) }
+func (n *node) Wake() *api.Error                      { return nil }
+func (n *node) Stopping() bool                        { return false }
+func (n *node) PublishRevision()                      {}
+func (n *node) PublishPermissions(*rbac.Table) uint64 { return 0 }
+func (n *node) Warnings(Caller, func([]*api.Look))    {}
+func (n *node) Panicked(p any, _ *Call)               { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
+func (n *node) Rejects(machine.Op) *api.Error         { return nil }
 
 func (n *node) CheckChange(*api.ChangeMemberRequest) *api.Error { return nil }
 

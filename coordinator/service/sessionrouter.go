@@ -108,7 +108,7 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 		}
 		// During the wait, another identity may have adopted the session, or the owner's credential may have expired.
 		if may, _ := a.authorizer.mayKeepAlive(c, id); !may {
-			a.reject(c, cmp.Or(a.principalOf(c.Caller).Refusal, sessionNotFound(id)))
+			a.reject(c, cmp.Or(a.principalOf(c.Caller).Rejection, sessionNotFound(id)))
 			return
 		}
 		if len(nonce) > 0 && a.authorizer.adoptSession(c, s, func() { a.attachSession(c, q) }) {

@@ -79,7 +79,7 @@ func (ss *streamRegistry) register(st *Stream) {
 // hello handles the first request of a stream.
 func (ss *streamRegistry) hello(c *Call, _ *api.Hello) {
 	ss.register(c.Stream)
-	r := &api.HelloResponse{Cell: ss.cfg.CellName, Node: ss.cfg.NodeName, Version: ss.cfg.Version, Life: ss.machine().Life()}
+	r := &api.HelloResponse{Cell: ss.cfg.CellName, Node: ss.cfg.NodeName, Version: ss.cfg.Version, Life: ss.machine().CellIncarnation()}
 	if !ss.authorizer.hidesNodeAddresses(c.Caller) {
 		r.Leader = ss.cfg.Peers.Hint()
 	}
@@ -113,8 +113,8 @@ func (ss *streamRegistry) authenticate(c *Call, next Caller) {
 		was, is := c.Caller.Under(t, now), next.Under(t, now)
 		switch {
 		case !t.Mode().Enforced(): // permissions are not enforced, so any credential is accepted
-		case is.Refusal != nil:
-			ss.reject(c, is.Refusal)
+		case is.Rejection != nil:
+			ss.reject(c, is.Rejection)
 			return
 		case was.Identity != is.Identity:
 			ss.reject(c, apierror.New(api.Code_PERMISSION_DENIED,
@@ -159,7 +159,7 @@ func (ss *streamRegistry) syncRights() {
 		return
 	}
 	ss.rightsTable = t
-	if opened := ss.cfg.Node.Follow(t); !was.Mode().Enabled() {
+	if opened := ss.cfg.Node.PublishPermissions(t); !was.Mode().Enabled() {
 		ss.lastStreamBeforeAuth = opened
 	}
 	if !was.Mode().Enforced() && t.Mode().Enforced() {
@@ -187,15 +187,15 @@ func (ss *streamRegistry) reauthorize() {
 	}
 	ss.waits.eachClaim(func(_ locks.ClaimID, list []*claimWait) {
 		for _, x := range list {
-			if why := ss.authorizer.authenticateAndRenew(x.call.Caller, t, now).Refusal; why != nil {
+			if why := ss.authorizer.authenticateAndRenew(x.call.Caller, t, now).Rejection; why != nil {
 				x.call.Reject(&api.Error{Code: why.Code, Message: why.Message}) // not definite: the claim can still be granted
 			}
 		}
 	})
 	ss.each(func(st *Stream) {
 		s := ss.authorizer.authenticateAndRenew(st.Caller, t, now)
-		if s.Refusal != nil {
-			st.Out.End(s.Refusal)
+		if s.Rejection != nil {
+			st.Out.End(s.Rejection)
 			return
 		}
 		st.watches.Review(func(space api.Space, key, end string) *api.Error {

@@ -76,7 +76,7 @@ func (l *eventLoop) credentialExpiresSoon(c Caller) bool {
 func (l *eventLoop) credentialTTLMillis(c Caller) uint64 {
 	t, now := l.machine().Rights(), int64(l.machine().Now())
 	s := c.Under(t, now)
-	if s.Refusal != nil {
+	if s.Rejection != nil {
 		return 0
 	}
 	if s.Expires != 0 {

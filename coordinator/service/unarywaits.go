@@ -114,7 +114,7 @@ func (w *unaryWaits) reportSessionEnded(c *Call, id sessions.ID) {
 func (b *keepAliveWait) finishSession(id sessions.ID) {
 	delete(b.unacked, id)
 	if len(b.unacked) == 0 {
-		b.call.Heard = &b.response
+		b.call.KeepAliveResponse = &b.response
 		b.call.Respond(&api.Response{})
 	}
 }

@@ -100,14 +100,14 @@ func (c *counterResolver) assignNumber(op PutOp) (*PutOp, error) {
 		}
 	}
 	if n == math.MaxUint64 {
-		return nil, newRejection(Refusal{Err: ErrInvalidOp, Key: op.Counter},
+		return nil, newRejection(Rejection{Err: ErrInvalidOp, Key: op.Counter},
 			"counter %q: %v: its value is no decimal number that can rise", op.Counter, ErrInvalidOp)
 	}
 	c.counts[op.Counter], op.Counter = n+1, ""
 	if op.Numbered {
 		op.Key = fmt.Sprintf("%s%010d", op.Key, n)
 		if _, taken := c.t.Get(Keys, op.Key); taken {
-			return nil, newRejection(Refusal{Err: ErrDuplicateKey, Key: op.Key},
+			return nil, newRejection(Rejection{Err: ErrDuplicateKey, Key: op.Key},
 				"numbered key %q: it exists already: delete it, or put a higher number into the counter", op.Key)
 		}
 		c.t.s.pathQuotas.addPendingPut(&op)

@@ -57,10 +57,10 @@ func (h *history) Compacted() uint64 { return h.compacted }
 func (h *history) checkRevision(rev uint64) error {
 	switch {
 	case rev > h.revision:
-		return newRejection(Refusal{Err: ErrFuture, Number: rev, Limit: h.revision}, "revision %d: %v: the newest is %d",
+		return newRejection(Rejection{Err: ErrFuture, Number: rev, Limit: h.revision}, "revision %d: %v: the newest is %d",
 			rev, ErrFuture, h.revision)
 	case rev != 0 && rev < h.compacted:
-		return newRejection(Refusal{Err: ErrCompacted, Number: rev, Limit: h.compacted}, "revision %d: %v: the oldest kept is %d",
+		return newRejection(Rejection{Err: ErrCompacted, Number: rev, Limit: h.compacted}, "revision %d: %v: the oldest kept is %d",
 			rev, ErrCompacted, h.compacted)
 	}
 	return nil

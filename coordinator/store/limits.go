@@ -60,17 +60,17 @@ func (b *txnBudget) check() error {
 		return ErrOutgrown
 	}
 	if b.visited > MaxVisited {
-		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.visited), Limit: MaxVisited},
+		return newRejection(Rejection{Err: ErrTooLarge, Number: uint64(b.visited), Limit: MaxVisited},
 			"%d records or more to look at: %v: its compares and operations look at %d at most, counted, read, deleted and compared ones together; nothing happened",
 			b.visited, ErrTooLarge, MaxVisited)
 	}
 	if b.returnedBytes > MaxReturned {
-		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.returnedBytes), Limit: MaxReturned},
+		return newRejection(Rejection{Err: ErrTooLarge, Number: uint64(b.returnedBytes), Limit: MaxReturned},
 			"%d bytes of records or more to return: %v: its operations return %d at most, with %d for each record beside its key and value; nothing happened: limit its ranges, or ask for keys or counts only",
 			b.returnedBytes, ErrTooLarge, MaxReturned, recordOverhead)
 	}
 	if b.deleted > MaxDeleted || b.deletedBytes > MaxDropped {
-		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.deleted), Limit: MaxDeleted},
+		return newRejection(Rejection{Err: ErrTooLarge, Number: uint64(b.deleted), Limit: MaxDeleted},
 			"%d records of %d bytes or more to delete: %v: its operations delete %d of %d bytes at most; nothing happened: delete a part of the range at a time",
 			b.deleted, b.deletedBytes, ErrTooLarge, MaxDeleted, MaxDropped)
 	}
@@ -299,9 +299,9 @@ var (
 	ErrSessionAbsent = errors.New("no such session")
 )
 
-// Refusal is the error for a rejected request. It carries the details that callers need for their own message: the missing key
+// Rejection is the error for a rejected request. It carries the details that callers need for their own message: the missing key
 // or session, or a number and its limit.
-type Refusal struct {
+type Rejection struct {
 	Err           error // one of this package's Err values
 	Key           string
 	Number, Limit uint64
@@ -310,12 +310,12 @@ type Refusal struct {
 }
 
 // Error returns a message with the rejected value and the limit.
-func (r *Refusal) Error() string { return r.text }
+func (r *Rejection) Error() string { return r.text }
 
 // Unwrap returns the kind of rejection, such as ErrCompacted.
-func (r *Refusal) Unwrap() error { return r.Err }
+func (r *Rejection) Unwrap() error { return r.Err }
 
-func newRejection(r Refusal, format string, args ...any) *Refusal {
+func newRejection(r Rejection, format string, args ...any) *Rejection {
 	r.text = fmt.Sprintf(format, args...)
 	return &r
 }

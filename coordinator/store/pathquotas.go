@@ -171,7 +171,7 @@ func (p *pathQuotas) checkPending() error {
 			{ErrPathBytes, x.pendingGrowth.Bytes, x.used.Bytes, x.limit.Bytes},
 		} {
 			if r.limit > 0 && r.grows > 0 && r.used+r.grows > r.limit {
-				return newRejection(Refusal{Err: r.err, Key: x.name, Number: uint64(r.used), Limit: uint64(r.limit)},
+				return newRejection(Rejection{Err: r.err, Key: x.name, Number: uint64(r.used), Limit: uint64(r.limit)},
 					"%d more under %s: %v: %d of %d are in use", r.grows, x.name, r.err, r.used, r.limit)
 			}
 		}

@@ -77,9 +77,9 @@ type Txn struct {
 	Success  []Op
 	Failure  []Op
 
-	// Most limits the records that the transaction may examine before its first write; 0 means MaxVisited. It applies only to
+	// ScanLimit limits the records that the transaction may examine before its first write; 0 means MaxVisited. It applies only to
 	// the outermost transaction.
-	Most int
+	ScanLimit int
 	// Large raises the limit on operations from MaxOps to MaxLargeOps. It applies only to the outermost transaction.
 	Large bool
 	// Held evaluates TargetHeldLock compares; if nil, no lock is held. It applies only to the outermost transaction.
@@ -122,13 +122,13 @@ type DeleteResult struct {
 // ErrDuplicateKey.
 //
 // These errors do: ErrKeyNotFound (keeping the value or owner of a missing key), ErrSessionAbsent, ErrFuture, ErrCompacted,
-// ErrDuplicateKey and ErrInvalidOp (for counters and numbered keys), ErrPathKeys, ErrPathBytes, ErrOutgrown (beyond Txn.Most)
+// ErrDuplicateKey and ErrInvalidOp (for counters and numbered keys), ErrPathKeys, ErrPathBytes, ErrOutgrown (beyond Txn.ScanLimit)
 // and ErrTooLarge (beyond MaxVisited, MaxReturned, MaxDeleted or MaxDropped).
 func (t *Tx) Txn(txn Txn) (TxnResult, error) {
 	if err := checkTxn(&txn, CurrentLimits()); err != nil {
 		return TxnResult{}, fmt.Errorf("txn: %w", err)
 	}
-	b := txnBudget{t: t, maxVisited: txn.Most}
+	b := txnBudget{t: t, maxVisited: txn.ScanLimit}
 	defer t.s.pathQuotas.clearPending()
 	way, err := t.chooseBranches(&b, &txn, &txn)
 	plain, counters := &txn, 0
@@ -202,12 +202,12 @@ func (t *Tx) chooseBranches(b *txnBudget, root, txn *Txn) (txnPath, error) {
 func (t *Tx) checkPut(root *Txn, op *PutOp) error {
 	if op.KeepValue || op.KeepSession {
 		if _, ok := t.Get(Keys, op.Key); !ok {
-			return newRejection(Refusal{Err: ErrKeyNotFound, Key: op.Key}, "keep the value or session of key %q: %v",
+			return newRejection(Rejection{Err: ErrKeyNotFound, Key: op.Key}, "keep the value or session of key %q: %v",
 				op.Key, ErrKeyNotFound)
 		}
 	}
 	if op.Session != 0 && root.Alive != nil && !root.Alive(op.Session) {
-		return newRejection(Refusal{Err: ErrSessionAbsent, Key: op.Key, Number: op.Session}, "session %d for key %q: %v",
+		return newRejection(Rejection{Err: ErrSessionAbsent, Key: op.Key, Number: op.Session}, "session %d for key %q: %v",
 			op.Session, op.Key, ErrSessionAbsent)
 	}
 	return nil

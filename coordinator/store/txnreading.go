@@ -106,8 +106,8 @@ func (r *TxnReading) Work() int {
 	return r.workUnits
 }
 
-// Kept returns the part of Work that applying the transaction would take even without its range reads.
-func (r *TxnReading) Kept() int { return r.applyWork }
+// ApplyWork returns the part of Work that applying the transaction would take even without its range reads.
+func (r *TxnReading) ApplyWork() int { return r.applyWork }
 
 // Returned returns the size of the result's records that have been read so far.
 func (r *TxnReading) Returned() int { return r.budget.returnedBytes }
@@ -137,7 +137,7 @@ func (r *TxnReading) Step(maxWork int) (done bool, err error) {
 			r.stack = r.stack[:len(r.stack)-1]
 		}
 		if err == nil && r.Work() > MaxWork {
-			err = newRejection(Refusal{Err: ErrTooLarge, Number: uint64(r.Work()), Limit: MaxWork},
+			err = newRejection(Rejection{Err: ErrTooLarge, Number: uint64(r.Work()), Limit: MaxWork},
 				"%v: it takes as long as looking at %d records or more, and %d are allowed; to compare or sort 1 KiB of values counts as one; nothing happened: read fewer ranges, or order them by something else than the value",
 				ErrTooLarge, r.Work(), MaxWork)
 		}

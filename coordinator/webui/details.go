@@ -32,7 +32,7 @@ type sessionDetails struct {
 }
 
 // addLock adds a lock, its holders and one page of its queue to the frame.
-func (p *Page) addLock(f *frame, t *tab) {
+func (p *UI) addLock(f *frame, t *tab) {
 	name, q := locks.Name(t.request.Name), &t.request
 	c := p.catalog
 	row, found := c.lockRow(string(name))
@@ -71,7 +71,7 @@ func claimKey(c *locks.Claim) string {
 }
 
 // addElection adds an election and its first candidates to the frame.
-func (p *Page) addElection(f *frame, t *tab) {
+func (p *UI) addElection(f *frame, t *tab) {
 	c, name := p.catalog, t.request.Name
 	row, found := c.electionRow(name)
 	row.Name, row.MayHandOver = name, t.mayPerform(HandOver, name)
@@ -87,7 +87,7 @@ func (p *Page) addElection(f *frame, t *tab) {
 }
 
 // addSession adds a session and its oldest claims to the frame. A session that the viewer may not see is reported as not found.
-func (p *Page) addSession(f *frame, t *tab) {
+func (p *UI) addSession(f *frame, t *tab) {
 	c, n := p.catalog, t.request.session()
 	fact, claims := sessionDetails{sessionRow: sessionRow{ID: jsonID(n)}}, &table{}
 	if s := c.m.Sessions().Get(n); s != nil && t.maySeeSession(n) {
@@ -111,7 +111,7 @@ func (q *Request) session() sessions.ID {
 }
 
 // addHost adds the locks, elections and sessions of a host to the frame, as far as the viewer may see them.
-func (p *Page) addHost(f *frame, t *tab) {
+func (p *UI) addHost(f *frame, t *tab) {
 	for kind, name := range [numCountedKinds]string{"locks", "elections", "sessions"} {
 		if u := t.request.hostList(kind); slices.Contains(t.lists, u) {
 			f.tables[name] = p.visibleRows(t, u, 0, t.request.Rows, false)

@@ -7,7 +7,7 @@
 //
 // The main parts:
 //
-//   - [Page] serves the static files and the streams (page.go, stream.go), and tracks what each tab has received (diff.go).
+//   - [UI] serves the static files and the streams (page.go, stream.go), and tracks what each tab has received (diff.go).
 //   - The catalog keeps locks, elections and sessions in sorted lists (catalog.go, index.go), and rereads an object when a Raft
 //     entry changes it. An update therefore never scans the state. The catalog exists only while it is in use. If the initial
 //     scan takes longer than one update interval, the tab gets the objects read so far.

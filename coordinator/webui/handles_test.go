@@ -20,7 +20,7 @@ func TestLockDetachedFromItsClientCausesNoSessionExpiryWarning(t *testing.T) {
 		s.applyOps() // Each entry advances the cluster time by a millisecond.
 	}
 	var expiring []string
-	for _, w := range s.Look(t.Context(), nil) {
+	for _, w := range s.Warnings(t.Context(), nil) {
 		if w.GetWhat() == "expiring" {
 			expiring = append(expiring, w.GetName())
 		}

@@ -31,7 +31,7 @@ type pausePlan struct {
 
 // servePausePlan responds with a pausePlan, and changes nothing. The browser writes the record with the transaction that the CLI uses, so
 // the same permissions, quotas and audit apply.
-func (p *Page) servePausePlan(w http.ResponseWriter, r *http.Request) {
+func (p *UI) servePausePlan(w http.ResponseWriter, r *http.Request) {
 	respond := func(status int, body any) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)

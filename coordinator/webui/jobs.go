@@ -54,7 +54,7 @@ type overdueCount struct {
 }
 
 // updateJobs keeps a tab's jobs up to date. It must not be called on the event loop.
-func (p *Page) updateJobs(ctx context.Context, t *tab) {
+func (p *UI) updateJobs(ctx context.Context, t *tab) {
 	q, state := &t.request, &t.jobs
 	if p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
 		return

@@ -31,7 +31,7 @@ func TestFailedJobWarningsAreLimitedAndFilteredByPermission(t *testing.T) {
 		})
 	}
 	jobTexts := func(part *Part) (texts []string) {
-		for _, w := range s.Look(t.Context(), part) {
+		for _, w := range s.Warnings(t.Context(), part) {
 			if w.GetWhat() == "job" {
 				texts = append(texts, w.GetText())
 			}

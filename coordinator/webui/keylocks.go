@@ -32,7 +32,7 @@ func (q *Request) keyLockList() listRef {
 }
 
 // Changed reports changed keys to the web UI. It must be called within Do.
-func (p *Page) Changed(events []store.Event) {
+func (p *UI) Changed(events []store.Event) {
 	if p.catalog == nil {
 		return
 	}

@@ -14,7 +14,7 @@ import (
 
 // clientWarnings returns the warnings about locks and elections.
 func (s *pageHarness) clientWarnings(part *Part) (list []string) {
-	for _, l := range s.Look(s.t.Context(), part) {
+	for _, l := range s.Warnings(s.t.Context(), part) {
 		if l.GetWhat() != "node" {
 			list = append(list, l.GetWhat()+" "+l.GetName()+": "+l.GetText())
 		}

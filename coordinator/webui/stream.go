@@ -29,7 +29,7 @@ type viewPermissions struct {
 const Challenge = `Bearer realm="conch"`
 
 // serveStream sends updates to a tab until the browser disconnects or the node stops.
-func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
+func (p *UI) serveStream(w http.ResponseWriter, r *http.Request) {
 	q, err := readRequest(http.MaxBytesReader(w, r.Body, maxRequestBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -110,7 +110,7 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 
 // runOnLoop calls Config.Do for one tab at a time, so that a turn of the event loop runs at most one catalog step, however many
 // tabs are open.
-func (p *Page) runOnLoop(ctx context.Context, f func()) bool {
+func (p *UI) runOnLoop(ctx context.Context, f func()) bool {
 	select {
 	case p.loopSlot <- struct{}{}:
 		defer func() { <-p.loopSlot }()
@@ -121,7 +121,7 @@ func (p *Page) runOnLoop(ctx context.Context, f func()) bool {
 }
 
 // sendUpdates sends a tab its updates until ctx ends or sending fails.
-func (p *Page) sendUpdates(ctx context.Context, t *tab, send func(*event) error) {
+func (p *UI) sendUpdates(ctx context.Context, t *tab, send func(*event) error) {
 	ticker := time.NewTicker(updateInterval)
 	defer ticker.Stop()
 	var last time.Time

@@ -95,7 +95,7 @@ func (q *Request) neededLists() (list []listRef) {
 
 // renderFrame returns the current frame of a tab. complete is false while a needed list is still being populated. The frame is
 // then nil, unless acceptPartial is true.
-func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool) {
+func (p *UI) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool) {
 	c := p.ensureCatalog()
 	lists, complete := p.updateLists(t.lists)
 	q := &t.request
@@ -148,7 +148,7 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 }
 
 // updateLists runs one refresh step, and returns the tab's lists and whether they are complete.
-func (p *Page) updateLists(refs []listRef) (lists map[listRef]*List, complete bool) {
+func (p *UI) updateLists(refs []listRef) (lists map[listRef]*List, complete bool) {
 	c := p.ensureCatalog()
 	lists, complete = map[listRef]*List{}, true
 	for _, u := range refs {
@@ -216,7 +216,7 @@ func nodeTable(s *api.StatusResponse, now int64) *table {
 }
 
 // visibleRows returns the requested range of a list. If the range starts beyond the end, it returns the last page.
-func (p *Page) visibleRows(t *tab, u listRef, first, rows int, reverse bool) *table {
+func (p *UI) visibleRows(t *tab, u listRef, first, rows int, reverse bool) *table {
 	c, kind := p.catalog, p.catalog.collectionOf(u.kind)
 	list := kind.list(u.key)
 	if first >= list.Len() {

@@ -16,10 +16,10 @@ import (
 const (
 	// warningInterval is how long the warnings are cached for all tabs.
 	warningInterval = time.Second
-	// warningTimeout is how long [Page.Look] indexes a large state before it returns the warnings found so far.
+	// warningTimeout is how long [UI.Warnings] indexes a large state before it returns the warnings found so far.
 	warningTimeout = time.Second
-	// lookJobParseTime limits the time that [Page.Look] spends on changed job records. By default, conch status waits for 5 s.
-	lookJobParseTime = 2500 * time.Millisecond
+	// warningJobParseTime limits the time that [UI.Warnings] spends on changed job records. By default, conch status waits for 5 s.
+	warningJobParseTime = 2500 * time.Millisecond
 	// maxOverdueCandidates is how many of the most contended locks, and of the longest held locks, are checked for being overdue.
 	maxOverdueCandidates = 50
 	// maxLeaderlessCandidates is how many of the elections that have most recently lost a leader are checked for a warning.
@@ -29,16 +29,16 @@ const (
 	maxLeaderlessWarningAge = 24 * time.Hour
 )
 
-// Look returns the overview's warnings, the most important first. If part is not nil, the result covers only the locks, elections
-// and jobs that the viewer is permitted to see. Look omits [Config.Problems], whose result may be several seconds old.
-func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
+// Warnings returns the overview's warnings, the most important first. If part is not nil, the result covers only the locks, elections
+// and jobs that the viewer is permitted to see. Warnings omits [Config.Problems], whose result may be several seconds old.
+func (p *UI) Warnings(ctx context.Context, part *Part) []*api.Look {
 	var jobs []warnings.Warning
 	if p.cfg.Jobs != nil {
-		jobs = jobWarnings(p.cfg.Jobs.Read(ctx, jobindex.Query{ParseTime: lookJobParseTime, IsVisible: part.showsJob}))
+		jobs = jobWarnings(p.cfg.Jobs.Read(ctx, jobindex.Query{ParseTime: warningJobParseTime, IsVisible: part.showsJob}))
 	}
 	lists := warningLists(part)
-	p.lookups.Add(1)
-	defer p.lookups.Add(-1)
+	p.warningCalls.Add(1)
+	defer p.warningCalls.Add(-1)
 	if !p.cfg.Do(ctx, func() { p.retainLists(lists) }) {
 		return nil
 	}
@@ -77,7 +77,7 @@ func jobWarnings(s *jobindex.Snapshot) []warnings.Warning {
 }
 
 // warningTable returns the overview's table of warnings. Tabs without restricted permissions share one cached table.
-func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
+func (p *UI) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 	restricted := t.request.visiblePart != nil
 	cached, updated := &p.cachedWarnings, &p.warningsUpdated
 	if restricted {
@@ -101,7 +101,7 @@ func (p *Page) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 }
 
 // warningState reads the locks, sessions and elections that may need a warning from the top of the sorted lists.
-func (p *Page) warningState(part *Part, status *api.StatusResponse, now int64) warnings.State {
+func (p *UI) warningState(part *Part, status *api.StatusResponse, now int64) warnings.State {
 	c := p.catalog
 	top := func(kind int, order Order, n int) []string {
 		return c.collectionOf(kind).list(part.list(kind, Key{Order: order}).key).Names(0, n, false)
@@ -158,7 +158,7 @@ func (c *catalog) leaderlessElections(names []string, s *warnings.State) (list [
 }
 
 // failedTerms returns the failing elections that a viewer may see.
-func (p *Page) failedTerms(part *Part) (r failedterms.Report) {
+func (p *UI) failedTerms(part *Part) (r failedterms.Report) {
 	if p.cfg.FailedTerms != nil {
 		r = p.cfg.FailedTerms()
 	}

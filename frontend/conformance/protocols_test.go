@@ -64,22 +64,23 @@ var protocols = []protocol{
 	},
 	{
 		name:      "zookeeper",
-		frontend:  zookeeper.Front(coordinator.DefaultCell),
+		frontend:  zookeeper.Frontend(coordinator.DefaultCell),
 		newClient: func(c *conn) client { return &zooKeeperClient{conn: c} },
 		disabled:  disabled.ZooKeeper,
 		flag:      "--zookeeper-cell",
 	},
 	{
-		name: "redis", frontend: redis.Front(coordinator.DefaultCell), newClient: func(c *conn) client { return &redisClient{conn: c} },
+		name: "redis", frontend: redis.Frontend(coordinator.DefaultCell), newClient: func(c *conn) client { return &redisClient{conn: c} },
 		disabled: disabled.Redis, flag: "--redis-cell",
 	},
 	{
-		name: "consul", frontend: consul.Front(coordinator.DefaultCell), newClient: func(c *conn) client { return &consulClient{conn: c} },
+		name: "consul", frontend: consul.Frontend(coordinator.DefaultCell),
+		newClient: func(c *conn) client { return &consulClient{conn: c} },
 		lockSpace: api.Space_LOCKS, disabled: disabled.Consul, flag: "--consul-cell",
 	},
 	{
 		name:      "terraform",
-		frontend:  terraform.Front(),
+		frontend:  terraform.Frontend(),
 		newClient: func(c *conn) client { return &terraformClient{conn: c} },
 		lockSpace: api.Space_LOCKS,
 	},

@@ -21,7 +21,7 @@ import (
 func TestAgentNameIsDerivedFromClientAddress(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := inproc.Cluster(t, inproc.Configs(t, 2, Front("default")))
+		nodes := inproc.Cluster(t, inproc.Configs(t, 2, Frontend("default")))
 		name := func(node int, remote, local, header, value string) string {
 			ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(local), Port: 7654})
 			r := httptest.NewRequestWithContext(ctx, "GET", "/v1/agent/self", nil)

@@ -18,10 +18,10 @@ import (
 
 // startNodeWith starts a node with the given frontend configuration, and lets change edit the node's configuration.
 func startNodeWith(t *testing.T, config Config, change func(*coordinator.Config)) client {
-	configs := inproc.Configs(t, 1, NewFront(config))
+	configs := inproc.Configs(t, 1, NewFrontend(config))
 	change(&configs[0])
 	n := inproc.Run(t, configs[0])
-	poll.Eventually(t, "the first entry", func() bool { return n.Local.Life() != 0 })
+	poll.Eventually(t, "the first entry", func() bool { return n.Local.CellIncarnation() != 0 })
 	return client{t: t, url: "http://" + n.ClientAddress()}
 }
 

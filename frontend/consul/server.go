@@ -40,13 +40,13 @@ type Config struct {
 	RequireTTL bool
 }
 
-// Front is [NewFront] for a cell, with the default settings.
-func Front(cell string) func(*coordinator.Local) coordinator.Frontend {
-	return NewFront(Config{Cell: cell})
+// Frontend is [NewFrontend] for a cell, with the default settings.
+func Frontend(cell string) func(*coordinator.Local) coordinator.Frontend {
+	return NewFrontend(Config{Cell: cell})
 }
 
-// NewFront returns the frontend for [coordinator.Config.Fronts].
-func NewFront(config Config) func(*coordinator.Local) coordinator.Frontend {
+// NewFrontend returns the frontend for [coordinator.Config.Frontends].
+func NewFrontend(config Config) func(*coordinator.Local) coordinator.Frontend {
 	return func(local *coordinator.Local) coordinator.Frontend {
 		local = local.In(config.Cell)
 		lifecycle := frontend.NewLifecycle()
@@ -72,7 +72,7 @@ func NewFront(config Config) func(*coordinator.Local) coordinator.Frontend {
 		} {
 			routes[pattern] = lifecycle.Handler(f.handler(serve))
 		}
-		return lifecycle.Front(coordinator.Frontend{Routes: routes, OwnNames: true})
+		return lifecycle.Frontend(coordinator.Frontend{Routes: routes, OwnNames: true})
 	}
 }
 

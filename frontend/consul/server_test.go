@@ -24,7 +24,7 @@ type client struct {
 }
 
 func startNode(t *testing.T) (*frontendtest.Node, client) {
-	n := frontendtest.Start(t, Front("default"))
+	n := frontendtest.Start(t, Frontend("default"))
 	return n, client{t: t, url: "http://" + n.ClientAddress()}
 }
 
@@ -311,7 +311,7 @@ func TestBlockingQueriesWaitForChangeAndUnrenewedSessionExpires(t *testing.T) {
 func TestBlockingQueryFailsWhenQuorumIsLost(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 		c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
 		s := c.createSession(`{"TTL":"1h"}`)
 		other.expectResponse("PUT kv/lock?acquire="+s, "", "200 true")

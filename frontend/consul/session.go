@@ -48,7 +48,7 @@ type session struct {
 // to get its number, which takes up to a second.
 func (c *httpCall) cellIncarnation(ctx context.Context) (uint64, *api.Error) {
 	for end := time.Now().Add(frontend.RetryTimeout); ; {
-		if incarnation := c.Local.Life(); incarnation != 0 {
+		if incarnation := c.Local.CellIncarnation(); incarnation != 0 {
 			return incarnation, nil
 		}
 		if time.Now().After(end) || !frontend.Sleep(ctx, 20*time.Millisecond) {

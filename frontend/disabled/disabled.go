@@ -54,7 +54,7 @@ func (r *rejecter) reject(client string) string {
 // Redis answers each command with an error. It keeps the connection open, because clients ignore errors of their handshake.
 func Redis(local *coordinator.Local) coordinator.Frontend {
 	r := newRejecter(local, "Redis", "redis-cell")
-	return r.lifecycle.Front(coordinator.Frontend{
+	return r.lifecycle.Frontend(coordinator.Frontend{
 		Begins: func(first byte) bool { return first == '*' },
 		Words:  []string{"PING", "AUTH", "INFO"},
 		ServeConn: r.lifecycle.ServeConn(func(conn *clientport.Conn) {
@@ -78,7 +78,7 @@ func Redis(local *coordinator.Local) coordinator.Frontend {
 // a closed connection, and only the log names the flag.
 func ZooKeeper(local *coordinator.Local) coordinator.Frontend {
 	r := newRejecter(local, "ZooKeeper", "zookeeper-cell")
-	return r.lifecycle.Front(coordinator.Frontend{
+	return r.lifecycle.Frontend(coordinator.Frontend{
 		Begins: func(first byte) bool { return first == 0 || ('a' <= first && first <= 'z') },
 		ServeConn: r.lifecycle.ServeConn(func(conn *clientport.Conn) {
 			message := r.reject(conn.RemoteAddr().String())
@@ -101,7 +101,7 @@ func (r *rejecter) extendDeadline(conn *clientport.Conn) bool {
 // Consul answers with text, which Consul's clients include in their errors. The status is not 404, which means a missing key.
 func Consul(local *coordinator.Local) coordinator.Frontend {
 	r := newRejecter(local, "Consul", "consul-cell")
-	return r.lifecycle.Front(coordinator.Frontend{Routes: map[string]http.Handler{
+	return r.lifecycle.Frontend(coordinator.Frontend{Routes: map[string]http.Handler{
 		"/v1/": http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 			http.Error(w, r.reject(q.RemoteAddr), http.StatusNotImplemented)
 		}),
@@ -131,7 +131,7 @@ func Etcd(local *coordinator.Local) coordinator.Frontend {
 		<-stopping.Done()
 		_ = grpc.Close() // its listeners are closed already
 	})
-	return r.lifecycle.Front(coordinator.Frontend{
+	return r.lifecycle.Frontend(coordinator.Frontend{
 		Routes: map[string]http.Handler{"GET /version": gateway, "/v3/": gateway, "/v3beta/": gateway},
 		Serve:  grpc.Serve,
 	})

@@ -43,7 +43,7 @@ var etcdErrorByCause = map[api.Cause]error{
 // errorForCaller converts an error from the cell to a gRPC error for the calling client. An anonymous client that was denied
 // access gets the error that makes etcd clients log in.
 func (n *server) errorForCaller(ctx context.Context, e *api.Error) error {
-	if n.local.RefusedAnonymous(ctx, callerOf(ctx), e) {
+	if n.local.RejectedAnonymous(ctx, callerOf(ctx), e) {
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	return toEtcdError(e)

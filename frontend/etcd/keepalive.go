@@ -193,7 +193,7 @@ func (l *leaseServer) renewLeases(ctx context.Context, batch []uint64, h *keepAl
 			ttl[a.GetSession()] = ttlSeconds(a.GetTtlMs())
 		}
 		gone := &api.Error{Code: api.Code_SESSION_NOT_FOUND}
-		if len(alive.GetAlive()) < len(q.Sessions) && l.local.RefusedAnonymous(ctx, callerOf(ctx), gone) {
+		if len(alive.GetAlive()) < len(q.Sessions) && l.local.RejectedAnonymous(ctx, callerOf(ctx), gone) {
 			return nil, rpctypes.ErrGRPCUserEmpty // the lease may exist but be hidden from an anonymous client
 		}
 		h.record(alive, began)

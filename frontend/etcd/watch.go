@@ -175,9 +175,9 @@ func convertWatchRequest(r *pb.WatchCreateRequest) *api.WatchRequest {
 }
 
 // convertUpdates converts the cell's responses to watch updates. An error ends the stream.
-func (s *watchStream) convertUpdates(ctx context.Context, list []*api.Response) ([]watching.Heard, error) {
+func (s *watchStream) convertUpdates(ctx context.Context, list []*api.Response) ([]watching.Update, error) {
 	compacted := s.local.NodeStatus().Compacted
-	out := make([]watching.Heard, 0, len(list))
+	out := make([]watching.Update, 0, len(list))
 	for _, r := range list {
 		if r.GetId() == 0 && r.GetWatch() == nil { // a session or leader notification, which watches do not need
 			continue
@@ -194,9 +194,9 @@ func (s *watchStream) convertUpdates(ctx context.Context, list []*api.Response) 
 	return out, nil
 }
 
-func convertUpdate(r *api.Response, compacted uint64, reason func(*api.Error) string) watching.Heard {
+func convertUpdate(r *api.Response, compacted uint64, reason func(*api.Error) string) watching.Update {
 	resp := r.GetWatch()
-	h := watching.Heard{Watch: r.GetId(), Started: resp.GetStarted(), Revision: resp.GetRevision()}
+	h := watching.Update{Watch: r.GetId(), Started: resp.GetStarted(), Revision: resp.GetRevision()}
 	if list := resp.GetEvents(); len(list) > 0 {
 		h.Events, h.Bytes = make([]*mvccpb.Event, len(list)), resp.SizeVT()
 		for i, e := range list {

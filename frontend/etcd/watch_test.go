@@ -199,7 +199,7 @@ func (d *desk) turn() {
 		}
 	case 1:
 		if len(d.sent) == 0 && len(d.said) > 0 {
-			n, heard := 1+d.IntN(min(len(d.said), 5)), []watching.Heard(nil)
+			n, heard := 1+d.IntN(min(len(d.said), 5)), []watching.Update(nil)
 			for _, r := range d.said[:n] {
 				d.bytes -= r.SizeVT()
 				heard = append(heard, convertUpdate(r, d.store.Compacted(), (*api.Error).GetMessage))

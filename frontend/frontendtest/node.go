@@ -31,15 +31,15 @@ type Node struct {
 }
 
 // Start starts a cluster of one node with a frontend.
-func Start(t testing.TB, front inproc.Frontend) *Node {
+func Start(t testing.TB, newFrontend inproc.Frontend) *Node {
 	t.Helper()
-	return Cluster(t, 1, front)[0]
+	return Cluster(t, 1, newFrontend)[0]
 }
 
 // Cluster starts count nodes with a frontend each, and waits until they serve.
-func Cluster(t testing.TB, count int, front inproc.Frontend) []*Node {
+func Cluster(t testing.TB, count int, newFrontend inproc.Frontend) []*Node {
 	t.Helper()
-	return ClusterOf(t, inproc.Configs(t, count, front))
+	return ClusterOf(t, inproc.Configs(t, count, newFrontend))
 }
 
 // ClusterOf starts a node for each configuration, and waits until the nodes serve.

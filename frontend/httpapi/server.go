@@ -31,7 +31,7 @@ func newFrontend(local *coordinator.Local, beat time.Duration) coordinator.Front
 	for _, kind := range []string{"locks", "elections", "sessions", "keys", "jobs"} {
 		handlers["/"+kind+"/{rest...}"] = http.HandlerFunc(handleUnknownRoute)
 	}
-	return f.lifecycle.Front(coordinator.Frontend{Routes: handlers, OwnNames: true})
+	return f.lifecycle.Frontend(coordinator.Frontend{Routes: handlers, OwnNames: true})
 }
 
 // handleUnknownRoute rejects a path that matches no route. The usual cause is an unescaped slash in a name.

@@ -276,7 +276,7 @@ func (c *connection) errorReply(ctx context.Context, e *api.Error) resp.Reply {
 		kind = "NOAUTH"
 	case api.Code_PERMISSION_DENIED:
 		kind = "NOPERM"
-		if c.client.Local.RefusedAnonymous(ctx, c.client.Who, e) {
+		if c.client.Local.RejectedAnonymous(ctx, c.client.Who, e) {
 			kind = "NOAUTH Authentication required:"
 		}
 	}

@@ -24,8 +24,8 @@ type server struct {
 	unreadBytes       atomic.Int64 // replies that wait for their clients
 }
 
-// Front returns the frontend for [coordinator.Config.Fronts]. Its clients see the named cell.
-func Front(cell string) func(*coordinator.Local) coordinator.Frontend {
+// Frontend returns the frontend for [coordinator.Config.Frontends]. Its clients see the named cell.
+func Frontend(cell string) func(*coordinator.Local) coordinator.Frontend {
 	return func(local *coordinator.Local) coordinator.Frontend { return newServer(local, cell).registration() }
 }
 
@@ -38,7 +38,7 @@ func newServer(local *coordinator.Local, cell string) *server {
 
 // registration returns the value that tells the client listener which connections to pass to this server.
 func (f *server) registration() coordinator.Frontend {
-	return f.lifecycle.Front(coordinator.Frontend{
+	return f.lifecycle.Frontend(coordinator.Frontend{
 		Begins:    func(first byte) bool { return first == '*' },
 		Words:     []string{"PING", "AUTH", "HELLO", "INFO", "ROLE", "ECHO", "SELECT", "QUIT"}, // health checks send them inline
 		ServeConn: f.lifecycle.ServeConn(f.serveConn),

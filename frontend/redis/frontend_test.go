@@ -18,7 +18,7 @@ import (
 )
 
 func startNode(t *testing.T) *frontendtest.Node {
-	return frontendtest.Start(t, Front("default"))
+	return frontendtest.Start(t, Frontend("default"))
 }
 
 func dialRedis(t *testing.T, n *frontendtest.Node) *frontendtest.Redis {
@@ -69,7 +69,7 @@ func TestKeysExpireNoEarlierThanTheirTTL(t *testing.T) {
 func TestSETNXAndLuaScriptsAreAtomicAcrossNodes(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 		const clients, rounds = 6, 5
 		var mu sync.Mutex
 		winners, counts := map[int]int{}, map[string]bool{}

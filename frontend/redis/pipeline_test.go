@@ -99,7 +99,7 @@ func TestConcurrentINCRPipelinesGetUniqueAscendingValues(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		const each = 40
-		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 		counts := make([][]int, len(nodes))
 		var all sync.WaitGroup
 		for i, n := range nodes {

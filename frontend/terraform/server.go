@@ -37,12 +37,13 @@ type server struct {
 	largeStateSlots chan struct{} // semaphore with one element for each large state in memory
 }
 
-// Front returns the frontend for [coordinator.Config.Fronts].
-func Front() func(*coordinator.Local) coordinator.Frontend {
+// Frontend returns the frontend for [coordinator.Config.Frontends].
+func Frontend() func(*coordinator.Local) coordinator.Frontend {
 	return func(local *coordinator.Local) coordinator.Frontend {
-		life := frontend.NewLifecycle()
+		lifecycle := frontend.NewLifecycle()
 		f := &server{local: local, largeStateSlots: make(chan struct{}, maxLargeStates)}
-		return life.Front(coordinator.Frontend{Routes: map[string]http.Handler{"/terraform/{name...}": life.Handler(f)}, OwnNames: true})
+		routes := map[string]http.Handler{"/terraform/{name...}": lifecycle.Handler(f)}
+		return lifecycle.Frontend(coordinator.Frontend{Routes: routes, OwnNames: true})
 	}
 }
 
@@ -226,7 +227,7 @@ func (c *stateRequest) writeError(ctx context.Context, w http.ResponseWriter, e 
 		status = http.StatusUnauthorized
 	case api.Code_PERMISSION_DENIED:
 		status = http.StatusForbidden
-		if c.Local.RefusedAnonymous(ctx, c.Who, e) {
+		if c.Local.RejectedAnonymous(ctx, c.Who, e) {
 			status = http.StatusUnauthorized
 		}
 	case api.Code_NOT_HOLDER:

@@ -27,7 +27,7 @@ type client struct {
 }
 
 func startNode(t *testing.T) (*frontendtest.Node, client) {
-	n := frontendtest.Start(t, Front())
+	n := frontendtest.Start(t, Frontend())
 	return n, client{t, "http://" + n.ClientAddress() + "/terraform/a/prod"}
 }
 

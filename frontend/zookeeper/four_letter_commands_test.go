@@ -15,7 +15,7 @@ import (
 func TestConfigZnodeListsClientAddressesOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 2, Front("default"))
+		nodes := frontendtest.Cluster(t, 2, Frontend("default"))
 		p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 12_000})
 		config := p.mustSucceed(readPathOp(opGetData, znode.Config, true)).Text()
 		if strings.Count(config, ":participant\n") != 2 {

@@ -83,7 +83,7 @@ func (r *reaper) sweep(ctx context.Context) error {
 	for paths := range slices.Chunk(slices.Sorted(maps.Keys(r.expirablePaths)), maxBatchOps/2) {
 		var wants tree.Wants
 		for _, path := range paths {
-			wants.Look(&tree.Op{Verb: tree.Reap, Path: path})
+			wants.AddReads(&tree.Op{Verb: tree.Reap, Path: path})
 		}
 		now, err := r.cellTimeMillis(ctx)
 		if err != nil {

@@ -21,7 +21,7 @@ import (
 func TestContendedWriteIsNotStarved(t *testing.T) {
 	tier.Require(t, tier.CI, "it keeps three nodes under load for 93 rounds")
 	t.Parallel()
-	nodes := frontendtest.Cluster(t, 3, Front("default"))
+	nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 	openSession(t, nodes[0]).mustSucceed(createOp("/hot", 0))
 	// In some rounds the write's node lags behind the other two nodes, so the median needs many rounds.
 	const writers, rounds, maxOvertakes = 6, 31, 12

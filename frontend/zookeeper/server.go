@@ -73,13 +73,13 @@ type Config struct {
 	MinSessionTimeout time.Duration
 }
 
-// Front is [NewFront] with the default settings.
-func Front(cell string) func(*coordinator.Local) coordinator.Frontend {
-	return NewFront(Config{Cell: cell})
+// Frontend is [NewFrontend] with the default settings.
+func Frontend(cell string) func(*coordinator.Local) coordinator.Frontend {
+	return NewFrontend(Config{Cell: cell})
 }
 
-// NewFront returns what [coordinator.Config.Fronts] needs to serve ZooKeeper's clients.
-func NewFront(cfg Config) func(*coordinator.Local) coordinator.Frontend {
+// NewFrontend returns what [coordinator.Config.Frontends] needs to serve ZooKeeper's clients.
+func NewFrontend(cfg Config) func(*coordinator.Local) coordinator.Frontend {
 	cell := cfg.Cell
 	return func(local *coordinator.Local) coordinator.Frontend {
 		local = local.In(cell)
@@ -99,7 +99,7 @@ func NewFront(cfg Config) func(*coordinator.Local) coordinator.Frontend {
 		d.leaderWatcher = frontend.WatchLeader(d.lifecycle, local)
 		d.lifecycle.Go(d.runReaper)
 		d.lifecycle.Go(func(ctx context.Context) { d.reservations.watchReservations(ctx, d.systemClient()) })
-		return d.lifecycle.Front(coordinator.Frontend{
+		return d.lifecycle.Frontend(coordinator.Frontend{
 			// A ZooKeeper message starts with its length, whose first byte is 0. A four-letter command starts with a lower-case
 			// letter.
 			Begins:    func(first byte) bool { return first == 0 || ('a' <= first && first <= 'z') },

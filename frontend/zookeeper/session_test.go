@@ -16,7 +16,7 @@ import (
 func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 		first := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 600_000})
 		first.mustSucceed(createOp("/e", tree.Ephemeral))
 		if first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
@@ -63,7 +63,7 @@ func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 func TestSessionOfSilentClientExpires(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		n := frontendtest.Start(t, NewFront(Config{Cell: "default", MinSessionTimeout: time.Second}))
+		n := frontendtest.Start(t, NewFrontend(Config{Cell: "default", MinSessionTimeout: time.Second}))
 		w := openSession(t, n)
 		w.mustSucceed([]any{opAddWatch, "/e", 0})
 		var welcome []byte
@@ -135,7 +135,7 @@ func TestSessionLastsFullTimeoutAfterEachPingAndWrite(t *testing.T) {
 func TestNodeWithoutQuorumStopsAnsweringPings(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 2, Front("default"))
+		nodes := frontendtest.Cluster(t, 2, Frontend("default"))
 		const timeout = 6 * time.Second
 		p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: int32(timeout.Milliseconds())})
 		_ = nodes[1].Close()

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func startNode(t testing.TB) *frontendtest.Node { return frontendtest.Start(t, Front("default")) }
+func startNode(t testing.TB) *frontendtest.Node { return frontendtest.Start(t, Frontend("default")) }
 
 // rawClient is a raw protocol client. It exposes every message, and can send requests that a client library would not.
 type rawClient struct {

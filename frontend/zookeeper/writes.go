@@ -176,7 +176,7 @@ func (c *conn) readViewForWrites(list []*request, a writeRetryState, paged bool)
 	var wants tree.Wants
 	for _, q := range list {
 		for i := range q.writes {
-			wants.Look(&q.writes[i].Op)
+			wants.AddReads(&q.writes[i].Op)
 		}
 	}
 	for _, path := range a.predictedPaths {

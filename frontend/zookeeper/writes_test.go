@@ -131,7 +131,7 @@ func TestPipelinedWritesAreOrderedAndBatched(t *testing.T) {
 func TestConcurrentWritesGetUniqueVersionsAndSequenceNumbers(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		nodes := frontendtest.Cluster(t, 3, Front("default"))
+		nodes := frontendtest.Cluster(t, 3, Frontend("default"))
 		var peers []*rawClient
 		for i := range 6 {
 			peers = append(peers, openSession(t, nodes[i%3]))

@@ -37,13 +37,13 @@ func TestNodeRespondsToQueryFromNodeThatIsNotItsPeer(t *testing.T) {
 			t.Fatalf("Ask returned %q and the error %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
 		}
 	}
-	var refused *RefusedError
+	var refused *RejectedError
 	_, err = a.Ask(t.Context(), 9, to, []byte("fail"))
 	if !errors.As(err, &refused) || !strings.Contains(refused.Text, "there is no answer") {
 		t.Errorf("Ask with a failing handler = %v, want a RefusedError with the handler's message", err)
 	}
 	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) ||
-		refused.Refusal != RefusedNode {
+		refused.Rejection != RejectedNode {
 		t.Errorf("Ask for node 5 at the address of node 2 = %v, want a RefusedError with RefusedNode", err)
 	}
 	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string {
@@ -98,7 +98,7 @@ func TestConnectionClosedBeforeItsRequestIsNotCountedAsRejected(t *testing.T) {
 	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string {
 		return fmt.Sprintf("the statistics are %+v, want no open connection", b.Stats())
 	})
-	if s := b.Stats(); s.Refused != 0 {
-		t.Errorf("%d connections were counted as rejected, want 0", s.Refused)
+	if s := b.Stats(); s.Rejected != 0 {
+		t.Errorf("%d connections were counted as rejected, want 0", s.Rejected)
 	}
 }

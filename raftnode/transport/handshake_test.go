@@ -29,7 +29,7 @@ func TestNodeWithWrongIdentityIsRejected(t *testing.T) {
 			b.SetPeers(map[raftnode.NodeID][]string{1: {"127.0.0.1:1"}})
 			tr.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 			n := &node{Transport: tr, recorder: a, id: 1, log: &syncBuffer{}}
-			expectRefusal(t, n, 2, "this node belongs to cluster c0c4, the connecting node to cluster 5")
+			expectRejection(t, n, 2, "this node belongs to cluster c0c4, the connecting node to cluster 5")
 		}
 	}
 	for name, try := range map[string]func(*testing.T, *node){
@@ -37,31 +37,31 @@ func TestNodeWithWrongIdentityIsRejected(t *testing.T) {
 		"wrong node": func(t *testing.T, b *node) {
 			a := startNode(t, 1, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
-			expectRefusal(t, a, 3, "this is node 0000000000000002 (n2), but the connecting node expects node 0000000000000003")
+			expectRejection(t, a, 3, "this is node 0000000000000002 (n2), but the connecting node expects node 0000000000000003")
 		},
 		"unknown node": func(t *testing.T, b *node) {
 			a := startNode(t, 1, nil)
 			b.SetPeers(map[raftnode.NodeID][]string{7: {"127.0.0.1:1"}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-			expectRefusal(t, a, 2, "node 0000000000000001 is not a member, according to node 0000000000000002")
+			expectRejection(t, a, 2, "node 0000000000000001 is not a member, according to node 0000000000000002")
 		},
 		"same id": func(t *testing.T, b *node) {
 			a := startNode(t, 2, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
-			expectRefusal(t, a, 3, "this is node 0000000000000002")
+			expectRejection(t, a, 3, "this is node 0000000000000002")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := startNode(t, 2, nil)
 			try(t, b)
-			if len(b.got) != 0 || b.Stats().Refused == 0 {
-				t.Errorf("the node received %d messages and rejected %d connections, want 0 and at least 1", len(b.got), b.Stats().Refused)
+			if len(b.got) != 0 || b.Stats().Rejected == 0 {
+				t.Errorf("the node received %d messages and rejected %d connections, want 0 and at least 1", len(b.got), b.Stats().Rejected)
 			}
 		})
 	}
 }
 
-func expectRefusal(t *testing.T, n *node, to raftnode.NodeID, text string) {
+func expectRejection(t *testing.T, n *node, to raftnode.NodeID, text string) {
 	t.Helper()
 	n.waitFor(t, to, "rejected", func(s PeerStats) bool { return strings.Contains(s.LastError, text) })
 	if s, _ := n.statsOf(to); s.Connects != 0 {
@@ -101,21 +101,21 @@ func TestHandshakeRejectsWrongVersionMalformedHelloAndUnknownMethod(t *testing.T
 	for name, c := range map[string]struct {
 		rpc  string
 		data []byte
-		why  Refusal
+		why  Rejection
 	}{
-		"version":       {rpcMessages, old.encode(), RefusedVersion},
-		"longer":        {rpcMessages, append(odd.encode(), 1), RefusedMessage},
-		"no magic":      {rpcMessages, []byte("GET / HTTP/1.1"), RefusedMessage},
-		"empty":         {rpcMessages, nil, RefusedMessage},
-		"unknown":       {"/conch.v1.Conch/Stream", good.encode(), RefusedMessage},
-		"snapshot, old": {rpcSnapshot, old.encode(), RefusedVersion},
+		"version":       {rpcMessages, old.encode(), RejectedVersion},
+		"longer":        {rpcMessages, append(odd.encode(), 1), RejectedMessage},
+		"no magic":      {rpcMessages, []byte("GET / HTTP/1.1"), RejectedMessage},
+		"empty":         {rpcMessages, nil, RejectedMessage},
+		"unknown":       {"/conch.v1.Conch/Stream", good.encode(), RejectedMessage},
+		"snapshot, old": {rpcSnapshot, old.encode(), RejectedVersion},
 	} {
 		t.Run(name, func(t *testing.T) {
 			refused := asRejection(2, handshakeWith(t, b, c.rpc, c.data))
 			if refused == nil {
 				t.Errorf("the handshake ended without a rejection, want rejection code %d", c.why)
-			} else if refused.Refusal != c.why {
-				t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Refusal, refused, c.why)
+			} else if refused.Rejection != c.why {
+				t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Rejection, refused, c.why)
 			}
 		})
 	}
@@ -154,9 +154,9 @@ func TestMessagesSentBeforeHandshakeResponseAreRejected(t *testing.T) {
 		}
 	}
 	if refused := asRejection(2, err); refused == nil {
-		t.Errorf("the handshake ended with the error %v, which is no rejection, want rejection code %d", err, RefusedMessage)
-	} else if refused.Refusal != RefusedMessage {
-		t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Refusal, err, RefusedMessage)
+		t.Errorf("the handshake ended with the error %v, which is no rejection, want rejection code %d", err, RejectedMessage)
+	} else if refused.Rejection != RejectedMessage {
+		t.Errorf("the handshake ended with rejection code %d (%v), want code %d", refused.Rejection, err, RejectedMessage)
 	}
 	if err := handshakeWith(t, b, rpcMessages, data[1:]); err != nil {
 		t.Errorf("a valid hello on a later connection was rejected: %v", err)
@@ -301,11 +301,12 @@ func TestNodeIsExpelledWhenPeerRejectsItsDataDirectoryID(t *testing.T) {
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	err := receiveOrFail(t, a.expelled, "the Expelled call")
-	var refused *RefusedError
+	var refused *RejectedError
 	if !errors.As(err, &refused) {
 		t.Errorf("the node was expelled with the error %v, want a RefusedError", err)
-	} else if refused.Refusal != RefusedDirectory || refused.Peer != 2 {
-		t.Errorf("the node was expelled with code %d by node %v, want code %d by node 2", refused.Refusal, refused.Peer, RefusedDirectory)
+	} else if refused.Rejection != RejectedDirectory || refused.Peer != 2 {
+		t.Errorf("the node was expelled with code %d by node %v, want code %d by node 2",
+			refused.Rejection, refused.Peer, RejectedDirectory)
 	}
 	if got := asked.Load(); got != 1<<32|77 {
 		t.Errorf("Admit was called for node %d with directory %d, want node 1 with directory 77", got>>32, uint32(got))

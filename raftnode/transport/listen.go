@@ -110,7 +110,7 @@ func (t *Transport) serve(c *conn) {
 		err = t.serveAsk(in)
 	}
 	if err != nil {
-		t.refused.Add(1)
+		t.rejected.Add(1)
 		if in != nil {
 			in.sendError(err)
 			in.linger(t.cfg.HandshakeTimeout)
@@ -148,7 +148,7 @@ func (t *Transport) serve(c *conn) {
 // rejectionLevel returns the log level for a rejected connection. While a node joins, its peers briefly disagree about its ID and
 // membership. If that lasts, the dialing node logs a warning.
 func rejectionLevel(err error) zerolog.Level {
-	if r := asRejection(0, err); r != nil && (r.Refusal == RefusedNode || r.Refusal == RefusedUnknown) {
+	if r := asRejection(0, err); r != nil && (r.Rejection == RejectedNode || r.Rejection == RejectedUnknown) {
 		return zerolog.InfoLevel
 	}
 	return zerolog.WarnLevel
@@ -228,7 +228,7 @@ func (p *peer) deliverMessages(in *inboundStream) error {
 	for {
 		if err := in.receive(&f); err != nil {
 			if in.conn.failureCause() == nil {
-				err = rejectionf(RefusedMessage, "cannot decode a message: %v", err)
+				err = rejectionf(RejectedMessage, "cannot decode a message: %v", err)
 			}
 			return err
 		}
@@ -249,7 +249,7 @@ func (p *peer) deliverMessages(in *inboundStream) error {
 				return err
 			}
 		default:
-			return rejectionf(RefusedMessage, "unexpected message kind %d on the Raft stream", f.kind)
+			return rejectionf(RejectedMessage, "unexpected message kind %d on the Raft stream", f.kind)
 		}
 	}
 }
@@ -257,10 +257,10 @@ func (p *peer) deliverMessages(in *inboundStream) error {
 // checkMessage checks that sender and recipient are the two ends of the connection.
 func (p *peer) checkMessage(m *raftpb.Message) error {
 	if from := raftnode.NodeID(m.GetFrom()); from != p.id {
-		return rejectionf(RefusedMessage, "a %v with sender %v was received from node %v", m.GetType(), from, p.id)
+		return rejectionf(RejectedMessage, "a %v with sender %v was received from node %v", m.GetType(), from, p.id)
 	}
 	if to := raftnode.NodeID(m.GetTo()); to != p.t.self.Node {
-		return rejectionf(RefusedMessage, "a %v for node %v was received by node %v", m.GetType(), to, p.t.self.Node)
+		return rejectionf(RejectedMessage, "a %v for node %v was received by node %v", m.GetType(), to, p.t.self.Node)
 	}
 	return nil
 }

@@ -229,8 +229,8 @@ func (p *peer) logDialFailure(err error, o *outage) {
 
 // reportIfExpelled tells the Receiver if err means that the peer has permanently rejected this node.
 func (p *peer) reportIfExpelled(err error) {
-	var r *RefusedError
-	if !errors.As(err, &r) || r.Refusal != RefusedDirectory || p.ctx.Err() != nil {
+	var r *RejectedError
+	if !errors.As(err, &r) || r.Rejection != RejectedDirectory || p.ctx.Err() != nil {
 		return
 	}
 	err = r

@@ -96,7 +96,7 @@ func (p *peer) streamSnapshot(o *frameStream, group raftnode.GroupID, m *raftpb.
 		return sent, err
 	}
 	blamed := o.failureReason(p, err)
-	if refused := (*RefusedError)(nil); errors.As(blamed, &refused) {
+	if refused := (*RejectedError)(nil); errors.As(blamed, &refused) {
 		return sent, refused
 	}
 	return sent, fmt.Errorf("%w: %w", ErrAborted, blamed)
@@ -123,7 +123,7 @@ func (l *frameStream) sendContent(group raftnode.GroupID, m *raftpb.Message, con
 			break
 		}
 		if readErr != nil {
-			l.sendError(rejectionf(RefusedFailed, "the sender cannot read its snapshot: %v", readErr))
+			l.sendError(rejectionf(RejectedFailed, "the sender cannot read its snapshot: %v", readErr))
 			return sent, fmt.Errorf("%w: read failed: %w", ErrAborted, readErr)
 		}
 	}
@@ -162,7 +162,7 @@ func (p *peer) receiveSnapshot(in *inboundStream) {
 	p.snapshotsFailed.Add(1)
 	p.log.Warn().Err(err).Msg("failed to receive a snapshot")
 	if asRejection(p.id, err) == nil {
-		err = rejectionf(RefusedFailed, "%v", err)
+		err = rejectionf(RejectedFailed, "%v", err)
 	}
 	in.sendError(err)
 	in.linger(p.t.cfg.HandshakeTimeout)
@@ -177,21 +177,21 @@ func (p *peer) readSnapshot(in *inboundStream) error {
 		return err
 	}
 	if r.frame.kind != kindSnapshotHeader {
-		return rejectionf(RefusedMessage, "a snapshot must start with a header, got message kind %d", r.frame.kind)
+		return rejectionf(RejectedMessage, "a snapshot must start with a header, got message kind %d", r.frame.kind)
 	}
 	group, msg := r.frame.group, r.frame.msg
 	if err := p.checkMessage(msg); err != nil {
 		return err
 	}
 	if msg.GetType() != raftpb.MsgSnap {
-		return rejectionf(RefusedMessage, "a snapshot header has the unexpected type %v", msg.GetType())
+		return rejectionf(RejectedMessage, "a snapshot header has the unexpected type %v", msg.GetType())
 	}
 	if !p.beginSnapshot(p.receivingSnapshots, group) {
-		return rejectionf(RefusedBusy, "already receiving a snapshot of group %v from node %v", group, p.id)
+		return rejectionf(RejectedBusy, "already receiving a snapshot of group %v from node %v", group, p.id)
 	}
 	defer p.endSnapshot(p.receivingSnapshots, group)
 	if !p.t.acquireSnapshotSlot() {
-		return rejectionf(RefusedBusy, "node %v is already receiving %d snapshots", p.t.self.Node, p.t.cfg.MaxSnapshots)
+		return rejectionf(RejectedBusy, "node %v is already receiving %d snapshots", p.t.self.Node, p.t.cfg.MaxSnapshots)
 	}
 	defer p.t.releaseSnapshotSlot()
 	var err error
@@ -268,16 +268,16 @@ func (r *snapshotReader) next() error {
 			return err
 		}
 		if len(data) != 12 {
-			return rejectionf(RefusedMessage, "%w: the trailer has %d bytes, expected 12", ErrAborted, len(data))
+			return rejectionf(RejectedMessage, "%w: the trailer has %d bytes, expected 12", ErrAborted, len(data))
 		}
 		length, sum := binary.BigEndian.Uint64(data), binary.BigEndian.Uint32(data[8:])
 		if length != r.total || sum != r.sum.Sum32() {
-			return rejectionf(RefusedMessage, "%w: received %d bytes with checksum %08x, but %d bytes with checksum %08x were sent",
+			return rejectionf(RejectedMessage, "%w: received %d bytes with checksum %08x, but %d bytes with checksum %08x were sent",
 				ErrAborted, r.total, r.sum.Sum32(), length, sum)
 		}
 		return io.EOF
 	default:
-		return rejectionf(RefusedMessage, "unexpected message kind %d in a snapshot", r.frame.kind)
+		return rejectionf(RejectedMessage, "unexpected message kind %d in a snapshot", r.frame.kind)
 	}
 }
 

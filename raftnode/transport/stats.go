@@ -17,7 +17,7 @@ type Stats struct {
 	Connections  int    // accepted connections that are open now
 	Accepted     uint64 // connections accepted in total
 	Limited      uint64 // connections closed because of the connection limits
-	Refused      uint64 // connections that failed or were rejected in the handshake
+	Rejected     uint64 // connections that failed or were rejected in the handshake
 	Panics       uint64 // panics in calls to the Receiver
 	ReceivedLost uint64 // bytes received on connections that failed in the handshake
 }
@@ -93,7 +93,7 @@ func (t *Transport) Stats() Stats {
 	t.mu.Unlock()
 	s.Accepted = t.accepted.Load()
 	s.Limited = t.limited.Load()
-	s.Refused = t.refused.Load()
+	s.Rejected = t.rejected.Load()
 	s.Panics = t.panics.Load()
 	s.ReceivedLost = t.handshakeBytesTotal.Load()
 	for _, p := range peers {

@@ -36,7 +36,7 @@ type Transport struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // every goroutine of the transport
 
-	accepted, limited, refused, panics, handshakeBytesTotal atomic.Uint64
+	accepted, limited, rejected, panics, handshakeBytesTotal atomic.Uint64
 
 	mu                sync.Mutex
 	closed            bool
@@ -187,7 +187,7 @@ func (t *Transport) peer(id raftnode.NodeID) *peer {
 // certificate against.
 func (t *Transport) admit(id raftnode.NodeID) (*peer, error) {
 	if t.receiver.Removed(id) {
-		return nil, rejectionf(RefusedDirectory, "%s%v by node %v", removedPrefix, id, t.self.Node)
+		return nil, rejectionf(RejectedDirectory, "%s%v by node %v", removedPrefix, id, t.self.Node)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -198,7 +198,7 @@ func (t *Transport) admit(id raftnode.NodeID) (*peer, error) {
 		return p, nil
 	}
 	if !t.acceptAnyPeer || t.cfg.VerifyPeer != nil || len(t.peers) >= t.cfg.MaxConnections {
-		return nil, rejectionf(RefusedUnknown, "node %v is not a member, according to node %v", id, t.self.Node)
+		return nil, rejectionf(RejectedUnknown, "node %v is not a member, according to node %v", id, t.self.Node)
 	}
 	return t.addPeer(id, nil), nil
 }
@@ -239,7 +239,7 @@ func (t *Transport) callWithRecover(from raftnode.NodeID, call func()) (err erro
 			t.panics.Add(1)
 			t.log.Error().Stringer("peer", from).Interface("panic", r).Str("stack", stack()).
 				Msg("panic while handling a peer message; closing the connection")
-			err = rejectionf(RefusedFailed, "node %v failed to handle a message", t.self.Node)
+			err = rejectionf(RejectedFailed, "node %v failed to handle a message", t.self.Node)
 		}
 	}()
 	call()

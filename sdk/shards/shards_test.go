@@ -156,7 +156,7 @@ func TestWorkerOverItsQuotaKeepsNoShard(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		memcell.On(f.node, func(q *api.CampaignRequest) memcell.Fault {
 			if string(q.GetValue()) == "limited" {
-				return memcell.Refuse(api.Code_LIMIT_REACHED, "the quota is exhausted")
+				return memcell.Reject(api.Code_LIMIT_REACHED, "the quota is exhausted")
 			}
 			return memcell.Fault{}
 		})
@@ -254,7 +254,7 @@ func TestLeadFailsOnInvalidArgumentsAndDeniedPermission(t *testing.T) {
 				t.Errorf("Lead(%.20q, %d shards) returned the error %v, want an error that contains %q", c.name, c.count, err, c.want)
 			}
 		}
-		memcell.On(f.node, func(*api.AcquireRequest) memcell.Fault { return memcell.Refuse(api.Code_PERMISSION_DENIED, "no") })
+		memcell.On(f.node, func(*api.AcquireRequest) memcell.Fault { return memcell.Reject(api.Code_PERMISSION_DENIED, "no") })
 		if err := shards.Lead(t.Context(), client, "a", 1, idle); !errors.Is(err, sdk.ErrPermissionDenied) {
 			t.Errorf("without a permission, Lead returned %v, want ErrPermissionDenied", err)
 		}

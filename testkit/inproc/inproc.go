@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/testkit/testnet"
 )
 
-// Frontend creates a frontend of a node, as in [coordinator.Config.Fronts].
+// Frontend creates a frontend of a node, as in [coordinator.Config.Frontends].
 type Frontend = func(*coordinator.Local) coordinator.Frontend
 
 // Node is a running server.
@@ -29,7 +29,7 @@ type Node struct {
 // Start starts a node, and does not wait until the node is ready. The caller must close the node.
 func Start(cfg coordinator.Config) (*Node, error) {
 	n := &Node{}
-	cfg.Fronts = append(slices.Clip(cfg.Fronts), func(l *coordinator.Local) coordinator.Frontend {
+	cfg.Frontends = append(slices.Clip(cfg.Frontends), func(l *coordinator.Local) coordinator.Frontend {
 		n.Local = l
 		return coordinator.Frontend{Stop: func(context.Context) {}}
 	})
@@ -67,7 +67,7 @@ func Configs(t testing.TB, size int, frontends ...Frontend) []coordinator.Config
 		peer := testnet.Listen(t, "127.0.0.1:0")
 		members[i] = coordinator.Member{Name: fmt.Sprintf("n%d", i+1), Peer: peer.Addr().String()}
 		configs[i] = coordinator.Config{
-			Name: members[i].Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test", Fronts: frontends,
+			Name: members[i].Name, DataDir: t.TempDir(), InitialCluster: members, Version: "test", Frontends: frontends,
 			ListenClient: "127.0.0.1:0", ListenPeer: members[i].Peer, PeerListener: peer,
 		}
 		cfg := &configs[i]

@@ -68,22 +68,22 @@ func newCell(tb testing.TB, mu sync.Locker, at time.Time) *Cell {
 	})
 	n := &serviceHost{c: c}
 	c.service = service.New(service.Config{
-		Cell:        c.cell,
-		CellName:    "default",
-		NodeName:    "n1",
-		Now:         c.now,
-		Wall:        wall,
-		WatchStall:  time.Minute,
-		CrowdedStay: time.Minute,
-		Questions:   1,
-		Node:        n,
-		Peers:       n,
-		Secrets:     n,
-		Denials:     n,
-		Log:         n,
-		Delivered:   func(int) {},
-		Lagging:     func() {},
-		Beyond:      func(string, rbac.Resource) {},
+		Cell:            c.cell,
+		CellName:        "default",
+		NodeName:        "n1",
+		Now:             c.now,
+		Wall:            wall,
+		WatchStall:      time.Minute,
+		MaxTurnTime:     time.Minute,
+		Questions:       1,
+		Node:            n,
+		Peers:           n,
+		Secrets:         n,
+		Denials:         n,
+		Log:             n,
+		Delivered:       func(int) {},
+		Lagging:         func() {},
+		OnQuotaExceeded: func(string, rbac.Resource) {},
 	})
 	c.applyEntry((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
 	c.cell.Lead(1)
@@ -173,10 +173,10 @@ func (n *serviceHost) ReadIndex(done func(error)) error {
 	n.c.reads = append(n.c.reads, done)
 	return nil
 }
-func (n *serviceHost) Stopping() bool                                { return false }
-func (n *serviceHost) Show()                                         {}
-func (n *serviceHost) Follow(*rbac.Table) uint64                     { return n.c.opened }
-func (n *serviceHost) Look(_ service.Caller, then func([]*api.Look)) { then(nil) }
+func (n *serviceHost) Stopping() bool                                    { return false }
+func (n *serviceHost) PublishRevision()                                  {}
+func (n *serviceHost) PublishPermissions(*rbac.Table) uint64             { return n.c.opened }
+func (n *serviceHost) Warnings(_ service.Caller, then func([]*api.Look)) { then(nil) }
 func (n *serviceHost) Panicked(p any, _ *service.Call) {
 	n.c.tb.Errorf("memcell: %v\n%s", p, debug.Stack())
 }
@@ -187,7 +187,7 @@ func (n *serviceHost) Error(message string, fields ...any) {
 func (n *serviceHost) Note(bool, string, string, string, string) {}
 func (n *serviceHost) Random([]byte)                             {}
 func (n *serviceHost) Hint() *api.LeaderHint                     { return nil }
-func (n *serviceHost) Refuses(machine.Op) *api.Error             { return nil }
+func (n *serviceHost) Rejects(machine.Op) *api.Error             { return nil }
 
 func (n *serviceHost) NotEnabled() *api.Error {
 	return apierror.New(api.Code_NOT_ENABLED, "the level of the cell is too low")

@@ -38,8 +38,8 @@ type Fault struct {
 // Answer returns a fault that responds instead of the cell. A watch can receive several responses.
 func Answer(answers ...proto.Message) Fault { return Fault{Answers: answers} }
 
-// Refuse returns a fault that rejects a request with a definite error.
-func Refuse(code api.Code, message string) Fault {
+// Reject returns a fault that rejects a request with a definite error.
+func Reject(code api.Code, message string) Fault {
 	return Answer(&api.Error{Code: code, Message: message, Definite: true})
 }
 

@@ -20,8 +20,8 @@ func (n *Node) Ask(request proto.Message) *api.Response {
 	return n.cell.Ask(request)
 }
 
-// Look calls f with the state machine, which f must not modify.
-func (n *Node) Look(f func(*machine.Machine)) {
+// Inspect calls f with the state machine, which f must not modify.
+func (n *Node) Inspect(f func(*machine.Machine)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f(n.cell.Machine())

@@ -167,7 +167,7 @@ const (
 	UnsafeFirstClaim
 	GrantsAfterNotice
 	GrantsInJeopardy
-	WaitHidesCircle
+	WaitHidesCycle
 	FenceOpen
 	AtMostFromArrival
 	CloseUnderFunction
@@ -179,7 +179,7 @@ const (
 	SettingsRepeated
 
 	FilesWithoutRow
-	StayIgnored
+	IncarnationIgnored
 	OldDirectoryUsed
 	BeginsWithWanted
 	EndedRowUnread
@@ -350,7 +350,7 @@ var bugs = [...]struct{ name, breaks string }{
 		"a claim with a long TTL or a minimum hold time opens its session, so a failed call keeps the lock"},
 	GrantsAfterNotice: {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
 	GrantsInJeopardy:  {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
-	WaitHidesCircle: {"wait-hides-circle",
+	WaitHidesCycle: {"wait-hides-cycle",
 		"a lock holder waits for a cached lock inside its client, which hides a deadlock from the cell"},
 	FenceOpen:          {"fence-open", "a fence lets a smaller token pass"},
 	AtMostFromArrival:  {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
@@ -365,12 +365,12 @@ var bugs = [...]struct{ name, breaks string }{
 	LossNotNoticed:   {"loss-not-noticed", "the backups of a cluster that was recreated empty replace those of the lost cluster"},
 	DamageSpoilsRest: {"damage-spoils-rest", "a damaged frame in a cluster backup makes all later cells unreadable"},
 
-	FilesWithoutRow:  {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
-	StayIgnored:      {"stay-ignored", "a replica is taken for an earlier one of its cell on the same node"},
-	OldDirectoryUsed: {"old-directory-used", "after a restart a node acts on an older directory than before"},
-	BeginsWithWanted: {"begins-with-wanted", "a cell begins with the wanted members in place of the first ones"},
-	EndedRowUnread:   {"ended-row-unread", "a name that is used again begins with the first token"},
-	NameUsedTooSoon:  {"name-used-too-soon", "a name gets a new cell while the deleted one can still commit"},
+	FilesWithoutRow:    {"files-without-row", "the files of a cell are removed because the directory has no row of it"},
+	IncarnationIgnored: {"incarnation-ignored", "a replica is taken for an earlier one of its cell on the same node"},
+	OldDirectoryUsed:   {"old-directory-used", "after a restart a node acts on an older directory than before"},
+	BeginsWithWanted:   {"begins-with-wanted", "a cell begins with the wanted members in place of the first ones"},
+	EndedRowUnread:     {"ended-row-unread", "a name that is used again begins with the first token"},
+	NameUsedTooSoon:    {"name-used-too-soon", "a name gets a new cell while the deleted one can still commit"},
 
 	MissingReplicaIgnored: {"missing-replica-ignored", "the health check passes while a node that responds has no replica of a cell yet"},
 	LeavingVoterIgnored:   {"leaving-voter-ignored", "ok-to-stop passes for a leaving voter whose vote the cell still needs"},

@@ -3,6 +3,7 @@
 package witness
 
 import (
+	"fmt"
 	"io"
 	"reflect"
 )
@@ -41,7 +42,8 @@ func (a adapter[Output, Snap, Store]) close() {
 	}
 }
 
-// convertFields returns a value of a release's type, with the fields that the type shares with the current value.
+// convertFields returns a value of a release's type, with the fields of the current value. It panics if the current value lacks a
+// field, because the release would otherwise run with another limit.
 func convertFields[Old any](current any) (old Old) {
 	copyFields(reflect.ValueOf(&old).Elem(), reflect.ValueOf(current))
 	return old
@@ -49,9 +51,12 @@ func convertFields[Old any](current any) (old Old) {
 
 func copyFields(to, from reflect.Value) {
 	for i := range to.NumField() {
-		f := from.FieldByName(to.Type().Field(i).Name)
+		field := to.Type().Field(i)
+		f := currentField(from, field.Name)
 		switch {
-		case !f.IsValid() || f.Kind() == reflect.Func:
+		case field.Type.Kind() == reflect.Func:
+		case !f.IsValid():
+			panic(fmt.Sprintf("%v has no field %s: add its current name to renamedFields", from.Type(), field.Name))
 		case f.Kind() == reflect.Struct:
 			copyFields(to.Field(i), f)
 		default:

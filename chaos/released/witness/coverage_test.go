@@ -43,7 +43,7 @@ func (s situations) checkLevel4(t *testing.T) {
 	for _, op := range []machine.Op{&machine.ChangeCell{}, &machine.NoteSeat{}, &machine.NoteNodes{}, &machine.Adopt{}} {
 		s.requireOccurred(t, fmt.Sprintf("%T true", op))
 	}
-	for _, c := range []machine.Code{machine.CellNotFound, machine.CellRefused, machine.Deadlock} {
+	for _, c := range []machine.Code{machine.CellNotFound, machine.CellRejected, machine.Deadlock} {
 		s.requireOccurred(t, fmt.Sprint("code ", c))
 	}
 	for _, what := range level4Situations {

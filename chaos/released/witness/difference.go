@@ -6,6 +6,17 @@ import (
 	"reflect"
 )
 
+// renamedFields maps the name that a field has in a release to its current name.
+var renamedFields = map[string]string{"Asker": "Sender", "Circle": "Cycle", "Kept": "Cached", "Least": "Min"}
+
+// currentField returns the field of a current struct that has the given name in a release, or the zero Value.
+func currentField(current reflect.Value, releasedName string) reflect.Value {
+	if f := current.FieldByName(releasedName); f.IsValid() {
+		return f
+	}
+	return current.FieldByName(renamedFields[releasedName])
+}
+
 // firstDifference describes the first exported field in which a release's value and the current value differ, or returns "". It
 // ignores fields that the release lacks, and removed fields that are zero in the release.
 func firstDifference(released, current any) string {
@@ -59,7 +70,7 @@ func fieldsDiffer(was, is reflect.Value) string {
 		if !f.IsExported() {
 			continue
 		}
-		other := is.FieldByName(f.Name)
+		other := currentField(is, f.Name)
 		if !other.IsValid() && (was.Field(i).IsZero() || f.Name == "Hash") { // The output's Hashes field has the same hash.
 			continue
 		}

@@ -86,7 +86,7 @@ func (w *entryGenerator) nextEntry() ([]byte, []machine.Op) {
 		ops[i] = w.nextOp()
 		c := machine.Command{Origin: uint64(w.IntN(3)), Request: w.request, Op: ops[i]}
 		if w.level > 2 || w.oneIn(200) { // These fields are malformed below level 3.
-			c.Judged, c.Asker = w.randomAuthRevision(), w.randomAsker()
+			c.AuthRevision, c.Sender = w.randomAuthRevision(), w.randomSender()
 		}
 		b = c.Append(b)
 	}
@@ -123,7 +123,7 @@ func (w *entryGenerator) nextHeader() machine.Header {
 	for id := sessions.ID(1); id <= w.lastSession()+1; id++ {
 		if (w.machine.Sessions().Get(id) != nil && !w.oneIn(3)) || w.oneIn(50) {
 			w.heard++
-			h.Heard = append(h.Heard, machine.KeepAlive{Session: id, Number: w.heard})
+			h.KeepAlives = append(h.KeepAlives, machine.KeepAlive{Session: id, Number: w.heard})
 		}
 	}
 	return h
@@ -260,7 +260,7 @@ func (w *entryGenerator) openSessionOp() machine.Op {
 // randomHold returns limits for the hold time. Levels below 3 have no such limits.
 func (w *entryGenerator) randomHold() (h machine.Hold) {
 	if w.level > 2 && w.oneIn(4) {
-		h.Least, h.Most = w.randomWait(), w.randomWait()
+		h.Min, h.Max = w.randomWait(), w.randomWait()
 	}
 	return h
 }

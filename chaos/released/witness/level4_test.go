@@ -80,16 +80,16 @@ func (w *entryGenerator) cachedLockOp() machine.Op {
 		if !c.Granted || c.Names[0] != cachedName {
 			continue
 		}
-		if c.Kept && w.oneIn(2) {
+		if c.Cached && w.oneIn(2) {
 			return &machine.Acquire{Request: w.nextRequest(w.randomSession()), Items: items, Try: w.oneIn(2), Wait: 150}
 		}
 		o := &machine.Release{Request: w.nextRequest(w.cacher), Name: cachedName, Token: c.Token}
-		if c.Kept {
+		if c.Cached {
 			o.Token += locks.Token(w.IntN(4))
 		}
 		return o
 	}
-	return &machine.Acquire{Request: w.nextRequest(w.cacher), Items: items, Keep: true, Try: true}
+	return &machine.Acquire{Request: w.nextRequest(w.cacher), Items: items, Cache: true, Try: true}
 }
 
 // endedOp draws the report of a holder or leader that its work has ended, often after an operator broke its grant.
@@ -159,22 +159,22 @@ func (w *entryGenerator) directoryOp() machine.Op {
 	}
 	nodes[2].ID += uint64(w.IntN(2)) // the node was replaced
 	admin := machine.Key{ID: w.randomCredential(), Hash: [32]byte{byte(w.IntN(2))}}
-	row, stay := &machine.CellRow{Number: 2, Name: "a"}, uint16(1)
+	row, incarnation := &machine.CellRow{Number: 2, Name: "a"}, uint16(1)
 	if cells := w.machine.Directory().Cells; len(cells) > 0 {
 		row = cells[w.IntN(len(cells))]
 		if seats := slices.Concat(row.Wanted, row.Leaving, row.Left); len(seats) > 0 {
-			stay = seats[w.IntN(len(seats))].Stay
+			incarnation = seats[w.IntN(len(seats))].Incarnation
 		}
 	}
 	o := &machine.ChangeCell{
-		Name: row.Name, Number: row.Number, Nodes: nodes, At: w.request, Stay: stay, Administrator: admin,
+		Name: row.Name, Number: row.Number, Nodes: nodes, At: w.request, Incarnation: incarnation, Administrator: admin,
 		On: [][]string{nil, nil, {"n1"}, {"n2", "n3", "n4"}}[w.IntN(4)],
 	}
 	switch k := w.IntN(12); k {
 	case 0:
 		return &machine.NoteNodes{Nodes: nodes, At: w.request}
 	case 1, 2, 3:
-		return &machine.NoteSeat{Number: row.Number, Stay: stay, Gone: w.oneIn(2)}
+		return &machine.NoteSeat{Number: row.Number, Incarnation: incarnation, Gone: w.oneIn(2)}
 	case 4:
 		return &machine.Adopt{Number: w.machine.Adopted() + uint64(w.IntN(2)), Administrator: admin}
 	case 5, 6, 7, 8:
@@ -252,7 +252,7 @@ func (s situations) noteLevel4(op machine.Op, reply machine.Reply) {
 			s.count("any-of claim granted", o.Any && len(o.Items) > 1 && c.Granted)
 			s.count("any-of claim waits", c.Any)
 			s.count("claim under a grant", len(o.Under) > 0)
-			s.count("lock cached", c.Kept)
+			s.count("lock cached", c.Cached)
 			s.count("token of a block released", c.Predecessor.Used > 1)
 			s.count("lock value inherited", c.Predecessor.Value != "")
 		}
@@ -270,7 +270,7 @@ func (s situations) noteLevel4(op machine.Op, reply machine.Reply) {
 			slices.ContainsFunc(o.Txn.Success, func(op store.Op) bool { return op.Put != nil && op.Put.Counter != "" }))
 		s.count("large transaction", o.Txn.Large && len(o.Txn.Compares) > store.MaxOps)
 		s.count("transaction with a digest", o.Digest != 0)
-		s.count("transaction with a record limit", o.Txn.Most != 0)
+		s.count("transaction with a record limit", o.Txn.ScanLimit != 0)
 	case *machine.ChangeRights:
 		for _, change := range o.Changes {
 			switch item := change.Item.(type) {

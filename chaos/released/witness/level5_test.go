@@ -87,7 +87,7 @@ func (w *entryGenerator) openWithClaim() machine.Op {
 func (w *entryGenerator) inUse() machine.Op {
 	id := locks.ClaimID{Session: w.randomSession(), Sequence: 1}
 	for _, c := range w.machine.Claims(w.cacher) {
-		if c.Kept {
+		if c.Cached {
 			id = c.ID
 		}
 	}

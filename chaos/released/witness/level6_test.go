@@ -38,7 +38,7 @@ func (w *entryGenerator) restoreFromBackup(old *Witness) error {
 			}
 		}
 	}
-	if err := w.machine.Renew(machine.Renewal{Life: 7, Millis: w.millis, Above: 1}); err != nil {
+	if err := w.machine.Renew(machine.Renewal{CellIncarnation: 7, Millis: w.millis, Above: 1}); err != nil {
 		return err
 	}
 	index, term := w.machine.Applied()

@@ -114,10 +114,10 @@ func (w *entryGenerator) randomAuthRevision() uint64 {
 	return newest
 }
 
-// randomAsker returns the sender of a command, or nil.
-func (w *entryGenerator) randomAsker() *machine.Asker {
+// randomSender returns the sender of a command, or nil.
+func (w *entryGenerator) randomSender() *machine.Sender {
 	if w.oneIn(3) {
 		return nil
 	}
-	return &machine.Asker{Identity: w.randomIdentity(), Credential: w.randomCredential(), Address: "10.0.0.1:5", Node: "n1"}
+	return &machine.Sender{Identity: w.randomIdentity(), Credential: w.randomCredential(), Address: "10.0.0.1:5", Node: "n1"}
 }

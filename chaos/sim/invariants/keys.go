@@ -89,7 +89,7 @@ func (c *KeyChecker) recordHolders(n locks.Name, at uint64, r locks.Record) {
 	h := holderSet{at: at}
 	for _, x := range r.Holders {
 		h.tokens = append(h.tokens, x.Token)
-		for t := x.Token + 1; x.Kept && t < x.Token+locks.TokenBlockSize; t++ {
+		for t := x.Token + 1; x.Cached && t < x.Token+locks.TokenBlockSize; t++ {
 			h.tokens = append(h.tokens, t)
 		}
 	}

@@ -22,13 +22,13 @@ func NewRecallChecker(fifo *FIFOChecker, holders *HolderChecker) *RecallChecker 
 // Check implements [Checker].
 func (c *RecallChecker) Check(e *AppliedEntry) error {
 	for _, w := range e.Output.Wanted {
-		if w.Kept {
+		if w.Cached {
 			c.notified[w.Claim] = true
 		}
 	}
 	for name, q := range c.fifo.queues {
 		for _, h := range c.holders.HoldersOf(name) {
-			if h.Kept && len(q) > 0 && !c.notified[h.Claim] {
+			if h.Cached && len(q) > 0 && !c.notified[h.Claim] {
 				return fmt.Errorf("claim %v waits for lock %q, which claim %v keeps without a notice", q[0], name, h.Claim)
 			}
 		}

@@ -55,11 +55,11 @@ func (c *SequenceChecker) checkRequest(op machine.Op, q machine.Request, l machi
 	id := locks.ClaimID{Session: q.Session, Sequence: q.Sequence}
 	if o, ok := op.(*machine.Acquire); ok { // a node that lags leaves out what its level does not have
 		plain := *o
-		op, plain.Keep, plain.Under, plain.Primary = &plain, false, nil, 0
+		op, plain.Cache, plain.Under, plain.Primary = &plain, false, nil, 0
 	}
 	if o, ok := op.(*machine.Txn); ok { // each node estimates the work by its own state
 		plain := *o
-		op, plain.Txn.Most, plain.Digest = &plain, 0, 0
+		op, plain.Txn.ScanLimit, plain.Digest = &plain, 0, 0
 	}
 	sum := crc64.Checksum(machine.Command{Op: op}.Append(nil), crc)
 	first, known := c.first[id]

@@ -28,7 +28,7 @@ func (c *TokenChecker) Check(e *AppliedEntry) error {
 		if err := c.checkGrant(g.ID, g.Token); err != nil {
 			return err
 		}
-		if g.Kept {
+		if g.Cached {
 			c.reserveBlock(g.Token)
 		}
 	}

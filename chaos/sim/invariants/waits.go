@@ -106,7 +106,7 @@ func (c *WaitChecker) checkResponse(e *AppliedEntry, r *Response) error {
 	switch o := r.Op.(type) {
 	case *machine.Acquire:
 		wait := o.Wait
-		if claim != nil && o.Keep {
+		if claim != nil && o.Cache {
 			c.cachedBy[claim.ID] = o.Items[0].Name
 		}
 		if claim != nil && !claim.Granted {
@@ -260,12 +260,12 @@ func (c *WaitChecker) checkEarlyRejection(id locks.ClaimID, code machine.Code) e
 func (c *WaitChecker) isCached(o *machine.Acquire, out machine.Output) bool {
 	for _, it := range o.Items {
 		for _, h := range c.holders.HoldersOf(it.Name) {
-			if h.Kept {
+			if h.Cached {
 				return true
 			}
 		}
 		got := func(p *machine.Reply) bool {
-			return p != nil && p.Claim != nil && p.Claim.Kept && p.Claim.Names[0] == it.Name
+			return p != nil && p.Claim != nil && p.Claim.Cached && p.Claim.Names[0] == it.Name
 		}
 		for i := range out.Results {
 			if got(&out.Results[i].Reply) {

@@ -117,7 +117,7 @@ func TestAuditOutputMatchesGoldenFileAndFiltersAreSent(t *testing.T) {
 	if got := execute(c, "audit", "--since", "yesterday"); got.code != 64 {
 		t.Errorf("audit --since yesterday: got %v, want exit code 64", got)
 	}
-	memcell.Fail[*api.AuditRequest](c, memcell.Refuse(api.Code_PERMISSION_DENIED, "refused"))
+	memcell.Fail[*api.AuditRequest](c, memcell.Reject(api.Code_PERMISSION_DENIED, "refused"))
 	if got := execute(c, "audit", "-f"); got.code != 1 || got.err != "conch: refused\n" {
 		t.Errorf("audit -f without permission: got %v, want exit code 1 and stderr %q", got, "conch: refused\n")
 	}

@@ -178,7 +178,7 @@ func TestAuthEnablePrintsAdminTokenOrSavesItToPrivateFile(t *testing.T) {
 		t.Errorf("auth enable with an open session: got %v, want exit code 1 and an error that names session %d (host=a)", got, open)
 	}
 	// A credential that cannot be created leaves no file behind.
-	c.FailAll(memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))
+	c.FailAll(memcell.Reject(api.Code_PERMISSION_DENIED, "no"))
 	other := filepath.Join(t.TempDir(), "x.token")
 	if got := execute(c, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
 		t.Errorf("a rejected auth credential create: got %v, want exit code 1", got)

@@ -121,7 +121,7 @@ func TestCellMoveWarnsWhenLeavingNodeThatServesItsEtcdOrRedisAPI(t *testing.T) {
 
 func TestStatusOfUnknownCellFailsAndSuggestsCellsLs(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
-		memcell.Fail[*api.Hello](c, memcell.Refuse(api.Code_CELL_NOT_FOUND, "no such cell"))
+		memcell.Fail[*api.Hello](c, memcell.Reject(api.Code_CELL_NOT_FOUND, "no such cell"))
 		got := execute(c, "--cell", "nope", "--endpoints", "n1:1,n2:1,n3:1", "status")
 		if got.code != app.ExitNoCluster || got.err != `conch: cell "nope" not found: list the cells with conch cells ls`+"\n" {
 			t.Errorf("status of an unknown cell: got %v, want exit code %d and stderr %q",

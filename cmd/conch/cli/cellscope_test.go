@@ -39,7 +39,7 @@ func newCellProbe(t *testing.T) *cellProbe {
 		t.Fatal(err)
 	}
 	p := &cellProbe{t: t, dataDir: cfg[0].DataDir}
-	p.zooKeeper = inproc.Cluster(t, inproc.Configs(t, 1, zookeeper.Front(app.DefaultCell)))[0].ClientAddress()
+	p.zooKeeper = inproc.Cluster(t, inproc.Configs(t, 1, zookeeper.Frontend(app.DefaultCell)))[0].ClientAddress()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.String(), "team") {
 			p.recordCell("team")

@@ -168,7 +168,7 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	t.Helper()
 	c := clitest.NewCell(t)
 	c.Freeze() // Hundreds of cells exist until the test ends.
-	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
+	c.FailAll(memcell.Reject(api.Code_HELD, ""))
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""}
 	if slices.Contains(args, "import") || slices.Contains(args, "snapshot") || slices.Contains(args, "ui") { // these dial by themselves
 		own := httptest.NewServer(http.NotFoundHandler())

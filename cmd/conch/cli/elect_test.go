@@ -116,7 +116,7 @@ func TestElectOpensNewSessionAfterItsSessionIsEnded(t *testing.T) {
 			if refused.Swap(true) {
 				return memcell.Fault{}
 			}
-			return memcell.Refuse(api.Code_NO_LEADER, "")
+			return memcell.Reject(api.Code_NO_LEADER, "")
 		})
 		c.End(c.Sessions()...)
 	})

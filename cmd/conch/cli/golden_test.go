@@ -585,7 +585,7 @@ func TestBenchPrintsResultsCleansUpAndReportsErrors(t *testing.T) {
 		if keys := execute(c, "kv", "get", "conch-bench/", "--prefix"); keys.out != "no keys\n" || len(c.Sessions()) > 0 {
 			t.Errorf("bench left the sessions %v and the keys %q, want none", c.Sessions(), keys.out)
 		}
-		memcell.Fail[*api.TxnRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+		memcell.Fail[*api.TxnRequest](c, memcell.Reject(api.Code_INTERNAL, "out of order"))
 		got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s")
 		if got.code != 1 || !strings.Contains(got.err, "out of order") {
 			t.Errorf("bench with failing transactions: got %v, want exit code 1 and %q in stderr", got, "out of order")

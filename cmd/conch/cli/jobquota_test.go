@@ -95,7 +95,7 @@ func TestQuotaChangeReportsCauseOfTimeout(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 				const cause = "out of sync with a leader"
 				memcell.On(c, func(*api.ListRightsRequest) memcell.Fault {
-					return memcell.Refuse(api.Code_UNAVAILABLE, cause)
+					return memcell.Reject(api.Code_UNAVAILABLE, cause)
 				})
 				got := execute(c, strings.Fields(line)...)
 				if got.code != app.ExitNoCluster {

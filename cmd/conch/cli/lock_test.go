@@ -148,13 +148,13 @@ func expandClaim(c memcell.Claim, text string) string {
 }
 
 // makeLeaderless makes a node reject every request with NO_LEADER.
-func makeLeaderless(c *memcell.Node) { c.FailAll(memcell.Refuse(api.Code_NO_LEADER, "")) }
+func makeLeaderless(c *memcell.Node) { c.FailAll(memcell.Reject(api.Code_NO_LEADER, "")) }
 
 // rejectClaims returns a function that makes a node reject all claims and candidacies.
 func rejectClaims(code api.Code, message string) func(*memcell.Node) {
 	return func(c *memcell.Node) {
-		memcell.Fail[*api.AcquireRequest](c, memcell.Refuse(code, message))
-		memcell.Fail[*api.CampaignRequest](c, memcell.Refuse(code, message))
+		memcell.Fail[*api.AcquireRequest](c, memcell.Reject(code, message))
+		memcell.Fail[*api.CampaignRequest](c, memcell.Reject(code, message))
 	}
 }
 
@@ -213,7 +213,7 @@ func TestTryAndWaitFlagsOverrideEnvironment(t *testing.T) {
 
 func TestLockWarnsAndExitsWith0IfReleaseFails(t *testing.T) {
 	c := clitest.NewCell(t)
-	memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+	memcell.Fail[*api.ReleaseRequest](c, memcell.Reject(api.Code_INTERNAL, "out of order"))
 	got := execute(c, "lock", "x", "--", "true")
 	if got.code != 0 || !strings.Contains(got.err, "did not confirm the release") {
 		t.Errorf("lock with a failing release: got %v, want exit code 0 and %q in stderr", got, "did not confirm the release")

@@ -65,7 +65,7 @@ func TestOncePauseByPrefixContinuesAfterOneJobIsDenied(t *testing.T) {
 	var writes atomic.Int32
 	memcell.On(c, func(*api.TxnRequest) memcell.Fault {
 		if writes.Add(1) == 2 {
-			return memcell.Refuse(api.Code_PERMISSION_DENIED, "no permission")
+			return memcell.Reject(api.Code_PERMISSION_DENIED, "no permission")
 		}
 		return memcell.Fault{}
 	})

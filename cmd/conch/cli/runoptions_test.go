@@ -25,7 +25,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 		c.Campaign(&api.CampaignRequest{Name: "x"})
 	}
 	unreleased := func(c *memcell.Node) {
-		memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+		memcell.Fail[*api.ReleaseRequest](c, memcell.Reject(api.Code_INTERNAL, "out of order"))
 	}
 	lost := func(c *memcell.Node) { // --on-contention starts to watch the queue once the lock is held.
 		breakOnce := sync.OnceFunc(func() { c.Break("x") })
@@ -46,7 +46,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 			if writes.Add(1) == 1 {
 				return memcell.Fault{}
 			}
-			return memcell.Refuse(api.Code_NO_SPACE, "the storage quota is exhausted")
+			return memcell.Reject(api.Code_NO_SPACE, "the storage quota is exhausted")
 		})
 	}
 	// These cases start no command. In virtual time, their short timeouts cannot expire before the cell has responded.

@@ -57,7 +57,7 @@ func fileExists(dir, name string) bool {
 // keeps running.
 func TestOnContentionWarnsIfServerDoesNotSupportIt(t *testing.T) {
 	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
-	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
+	memcell.Fail[*api.WatchContentionRequest](c, memcell.Reject(api.Code_NOT_ENABLED, "upgrade it"))
 	a, _, errs := newTestApp(c, nil, nil)
 	a.Err = afterEachWrite(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
 	code := runCommandLine(a,

@@ -94,31 +94,31 @@ func Start(s Spec) (Node, error) {
 	}
 	certificateCheck := &certificateCheck{spec: s}
 	cfg := coordinator.Config{
-		Name:            s.Name,
-		Cluster:         s.Cluster,
-		DataDir:         s.DataDir,
-		Join:            s.Join,
-		Rejoin:          s.Rejoin,
-		FoundWithout:    s.FoundWithout,
-		AdvertisePeer:   s.AdvertisePeer,
-		ListenMetrics:   s.ListenMetrics,
-		AdminBySocket:   s.AdminBySocket,
-		ListenClient:    s.ListenClient,
-		ListenPeer:      s.ListenPeer,
-		AdvertiseClient: s.AdvertiseClient,
-		Zone:            s.Zone,
-		LeaderZone:      s.LeaderZone,
-		AllowHosts:      s.AllowHosts,
-		AllowOrigins:    s.AllowOrigins,
-		ClientListener:  s.Client,
-		PeerListener:    s.Peer,
+		Name:             s.Name,
+		Cluster:          s.Cluster,
+		DataDir:          s.DataDir,
+		Join:             s.Join,
+		Rejoin:           s.Rejoin,
+		BootstrapWithout: s.BootstrapWithout,
+		AdvertisePeer:    s.AdvertisePeer,
+		ListenMetrics:    s.ListenMetrics,
+		AdminBySocket:    s.AdminBySocket,
+		ListenClient:     s.ListenClient,
+		ListenPeer:       s.ListenPeer,
+		AdvertiseClient:  s.AdvertiseClient,
+		Zone:             s.Zone,
+		LeaderZone:       s.LeaderZone,
+		AllowHosts:       s.AllowHosts,
+		AllowOrigins:     s.AllowOrigins,
+		ClientListener:   s.Client,
+		PeerListener:     s.Peer,
 		Settings: store.Settings{
 			QuotaBytes:    int64(s.Settings.QuotaBytes),
 			KeepMillis:    s.Settings.HistoryAge.Milliseconds(),
 			KeepRevisions: s.Settings.HistoryRevisions,
 		},
-		Fronts:             frontendConstructors(s.Frontends),
-		Doors:              s.Frontends.String(),
+		Frontends:          frontendConstructors(s.Frontends),
+		FrontendCells:      s.Frontends.String(),
 		Insecure:           s.Insecure,
 		CertificateError:   certificateCheck.problem,
 		CheckCertificates:  func() error { return s.TLS.firstProblem((*certificates.Set).CheckFiles) },
@@ -154,24 +154,24 @@ func Start(s Spec) (Node, error) {
 // frontendConstructors returns the constructors of the REST, Terraform and compatible APIs. A disabled API gets a stub that
 // tells clients so.
 func frontendConstructors(d config.Frontends) []func(*coordinator.Local) coordinator.Frontend {
-	list := []func(*coordinator.Local) coordinator.Frontend{httpapi.New, terraform.Front()}
+	list := []func(*coordinator.Local) coordinator.Frontend{httpapi.New, terraform.Frontend()}
 	if d.Etcd != config.NoCell {
-		list = append(list, etcd.Front(d.Etcd))
+		list = append(list, etcd.Frontend(d.Etcd))
 	} else {
 		list = append(list, disabled.Etcd)
 	}
 	if config.FrontendEnabled(d.ZooKeeper) {
-		list = append(list, zookeeper.NewFront(zookeeper.Config{Cell: d.ZooKeeper, MinSessionTimeout: d.ZooKeeperMinTimeout}))
+		list = append(list, zookeeper.NewFrontend(zookeeper.Config{Cell: d.ZooKeeper, MinSessionTimeout: d.ZooKeeperMinTimeout}))
 	} else {
 		list = append(list, disabled.ZooKeeper)
 	}
 	if config.FrontendEnabled(d.Redis) {
-		list = append(list, redis.Front(d.Redis))
+		list = append(list, redis.Frontend(d.Redis))
 	} else {
 		list = append(list, disabled.Redis)
 	}
 	if config.FrontendEnabled(d.Consul) {
-		list = append(list, consul.NewFront(consul.Config{Cell: d.Consul, RequireTTL: d.ConsulRequireTTL}))
+		list = append(list, consul.NewFrontend(consul.Config{Cell: d.Consul, RequireTTL: d.ConsulRequireTTL}))
 	} else {
 		list = append(list, disabled.Consul)
 	}

@@ -25,7 +25,7 @@ func rejectFor[Q interface {
 	end := time.Now().Add(d)
 	memcell.On(c, func(Q) memcell.Fault {
 		if time.Now().Before(end) {
-			return memcell.Refuse(api.Code_NO_LEADER, "no leader")
+			return memcell.Reject(api.Code_NO_LEADER, "no leader")
 		}
 		return memcell.Fault{}
 	})

@@ -36,7 +36,7 @@ func TestWaiterRepeatsWarningWhileItsCredentialIsRejected(t *testing.T) {
 
 func TestCandidateThatMayNotOpenSessionNamesItsElection(t *testing.T) {
 	node := memcell.NewNode(t, time.Now())
-	memcell.Fail[*api.OpenSessionRequest](node, memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))
+	memcell.Fail[*api.OpenSessionRequest](node, memcell.Reject(api.Code_PERMISSION_DENIED, "no"))
 	program, request := newTestProgram(node, func(string) {}), Request{TTL: time.Minute}
 	program.PrintHeld = func(_, _ string) {}
 	err := Elect(t.Context(), program, request, Candidacy{Name: "mailer"})

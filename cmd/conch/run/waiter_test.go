@@ -234,7 +234,7 @@ func TestWaitMessageSaysWhatBlocksTheLockRequest(t *testing.T) {
 		},
 		"the cluster": func(s *waitSetup) string {
 			s.c.Claim("x")
-			memcell.Fail[*api.ShowLockRequest](s.c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
+			memcell.Fail[*api.ShowLockRequest](s.c, memcell.Reject(api.Code_INTERNAL, "out of order"))
 			return "lock x: waiting for the cluster: no response"
 		},
 		"an outer command": func(s *waitSetup) string { return under(s, s.c.Claim("x")) },

@@ -102,7 +102,7 @@ func (a *Authenticator) Resolve(c *Caller) *service.Standing { return c.Under(a.
 // caught up with the leader. It must not be called from the loop.
 func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error {
 	if c.current().isProbe { // rejected in every mode, so that dry-run mode counts no denial
-		return a.Resolve(c).Refusal
+		return a.Resolve(c).Rejection
 	}
 	p := a.Principal(c)
 	if p.Authorize() == service.Deny {
@@ -115,7 +115,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error 
 		a.usage.recordUse(c, a.Resolve(c))
 	}
 	if p.Authorize() == service.Deny {
-		return p.Refusal
+		return p.Rejection
 	}
 	return nil
 }
@@ -153,5 +153,5 @@ func (a *Authenticator) Allows(c *Caller, needs ...rbac.Need) bool {
 // ProvesPermissions reports whether a caller has a valid credential with the permissions, whether or not the cell enforces them.
 func (a *Authenticator) ProvesPermissions(c *Caller, needs []rbac.Need) bool {
 	s := a.Resolve(c)
-	return s.Refusal == nil && s.Identity != rbac.Anonymous && s.Held.Missing(needs) == nil
+	return s.Rejection == nil && s.Identity != rbac.Anonymous && s.Held.Missing(needs) == nil
 }

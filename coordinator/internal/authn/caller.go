@@ -110,13 +110,13 @@ func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
 		return &s.Standing
 	}
 	s := &resolvedIdentity{table: t, credential: cred, validUntil: math.MaxInt64}
-	s.Identity, s.Credential, s.Refusal = c.identify(cred, t, now)
+	s.Identity, s.Credential, s.Rejection = c.identify(cred, t, now)
 	s.Held = cred.internalPermissions
 	if s.Held == nil {
 		s.Held = t.EffectivePermissions(s.Identity)
 	}
 	s.Shows = cred != noCredential
-	s.Certified = s.Refusal == nil && !s.Shows && s.Identity != rbac.Anonymous
+	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}

@@ -129,7 +129,7 @@ func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (a
 	default:
 		response, err = issuers.Enter(ctx, issuer)
 	}
-	if refused := (*issuers.Refusal)(nil); errors.As(err, &refused) {
+	if refused := (*issuers.Rejection)(nil); errors.As(err, &refused) {
 		return nil, apierror.Unauthenticated("%v", refused)
 	}
 	if err != nil {

@@ -132,7 +132,7 @@ func FuzzBackup(f *testing.F) {
 		f.Fatalf("ReadBackup of the valid seed failed: %v", err)
 	}
 	defer valid.machine.Close()
-	if err := valid.machine.Renew(machine.Renewal{Life: 1, Millis: 1 << 41}); err != nil {
+	if err := valid.machine.Renew(machine.Renewal{CellIncarnation: 1, Millis: 1 << 41}); err != nil {
 		f.Fatalf("Renew of the valid seed failed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, asFile bool, data []byte) {
@@ -144,7 +144,7 @@ func FuzzBackup(f *testing.F) {
 			return
 		}
 		defer b.machine.Close()
-		if err := b.machine.Renew(machine.Renewal{Life: 1, Millis: 1 << 41}); err != nil {
+		if err := b.machine.Renew(machine.Renewal{CellIncarnation: 1, Millis: 1 << 41}); err != nil {
 			return
 		}
 		if err := b.machine.Check(); err != nil {

@@ -38,7 +38,7 @@ func TestScanningAndLoadingBackupFindSameClusterIncarnation(t *testing.T) {
 
 	m := smallCell(t)
 	now := time.Now()
-	if err := m.Renew(machine.Renewal{Life: 1 << 63, Millis: now.UnixMilli()}); err != nil {
+	if err := m.Renew(machine.Renewal{CellIncarnation: 1 << 63, Millis: now.UnixMilli()}); err != nil {
 		t.Fatal(err)
 	}
 	var file bytes.Buffer

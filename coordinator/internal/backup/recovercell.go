@@ -23,7 +23,7 @@ func ReadCellSurvivor(cfg RestoreConfig, cell string) (*Survivor, error) {
 	first.machine.Close()
 	c := newOfflineCell()
 	replica, err := raftnode.ReadStoppedReplica(cfg.DataDir, cell, c)
-	row := directory.Find(uint64(replica.Stay.Group))
+	row := directory.Find(uint64(replica.Incarnation.Group))
 	if err == nil {
 		err = checkSurvivor(replica, row)
 	}
@@ -38,7 +38,7 @@ func ReadCellSurvivor(cfg RestoreConfig, cell string) (*Survivor, error) {
 	s.setMembers(replica.Members())
 	if row != nil {
 		for _, seat := range slices.Concat(row.Wanted, row.Leaving, row.Left) {
-			s.knownReplicas = append(s.knownReplicas, raftnode.ReplicaID(raftnode.NodeID(seat.Node), seat.Stay))
+			s.knownReplicas = append(s.knownReplicas, raftnode.ReplicaID(raftnode.NodeID(seat.Node), seat.Incarnation))
 		}
 	}
 	return s, nil
@@ -46,16 +46,16 @@ func ReadCellSurvivor(cfg RestoreConfig, cell string) (*Survivor, error) {
 
 // checkSurvivor rejects a replica that its node would not start. row is nil if the node's directory does not list the cell.
 func checkSurvivor(r raftnode.StoppedReplica, row *machine.CellRow) error {
-	isReplica := func(s machine.Seat) bool { return s.Stay == r.Stay.Number }
+	isReplica := func(s machine.Seat) bool { return s.Incarnation == r.Incarnation.Number }
 	switch {
 	case row != nil && row.Ended:
-		return fmt.Errorf("cell %s was deleted: restore it from a backup with conch cells create --from", r.Stay.Cell)
+		return fmt.Errorf("cell %s was deleted: restore it from a backup with conch cells create --from", r.Incarnation.Cell)
 	case r.WasRemoved() || (row != nil && slices.ContainsFunc(row.Left, isReplica)):
-		return fmt.Errorf("cell %s was moved off %s: recover it on one of its current nodes", r.Stay.Cell, r.Identity.Name)
-	case r.Stay.Differs != 0:
+		return fmt.Errorf("cell %s was moved off %s: recover it on one of its current nodes", r.Incarnation.Cell, r.Identity.Name)
+	case r.Incarnation.Differs != 0:
 		return fmt.Errorf(
 			"the replica of cell %s on %s diverged from the others at entry %d: recover the cell on another node, or restore a backup",
-			r.Stay.Cell, r.Identity.Name, r.Stay.Differs)
+			r.Incarnation.Cell, r.Identity.Name, r.Incarnation.Differs)
 	}
 	return nil
 }

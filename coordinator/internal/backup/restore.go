@@ -172,12 +172,12 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 
 // resetForNewCell gives the state a new random identity, ends its sessions, and advances its counters.
 func (b *Backup) resetForNewCell(cfg RestoreConfig, inPlace bool) error {
-	var life [8]byte
-	if _, err := crand.Read(life[:]); err != nil {
+	var incarnation [8]byte
+	if _, err := crand.Read(incarnation[:]); err != nil {
 		return fmt.Errorf("cannot generate a random id for the restored cluster: %w", err)
 	}
 	renewal := cfg.stateChanges()
-	renewal.Life, renewal.Above, renewal.InPlace = binary.LittleEndian.Uint64(life[:])|1, cfg.Above, inPlace
+	renewal.CellIncarnation, renewal.Above, renewal.InPlace = binary.LittleEndian.Uint64(incarnation[:])|1, cfg.Above, inPlace
 	return b.machine.Renew(renewal)
 }
 

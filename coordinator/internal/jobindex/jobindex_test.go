@@ -25,7 +25,7 @@ func newIndex(t *testing.T) (*memcell.Node, *Index) {
 	var current *machine.Machine
 	return node, New(Config{
 		Do: func(_ context.Context, f func()) bool {
-			node.Look(func(m *machine.Machine) {
+			node.Inspect(func(m *machine.Machine) {
 				current = m
 				f()
 			})

@@ -80,13 +80,13 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 	switch q.GetChange() {
 	case api.MemberChange_ADD_MEMBER:
 		if voter.ID != 0 {
-			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED,
+			return voter, peers.RejectChange(api.Code_MEMBER_REFUSED,
 				"the node is already a member, at %s; if it lost its data directory, run %s",
 				voter.Address, shellcmd.Format("conch members replace %s", name))
 		}
 		for _, m := range mgr.loop.Group.Status().Members {
 			if m.Name != name && mgr.host.AddressOf(m) == q.GetPeer() {
-				return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "%s is already the address of member %s", q.GetPeer(), m.Name)
+				return m, peers.RejectChange(api.Code_MEMBER_REFUSED, "%s is already the address of member %s", q.GetPeer(), m.Name)
 			}
 		}
 		return mgr.addLearner(ctx, q, learner, q.GetPeer(), level)
@@ -97,7 +97,7 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 			}
 		}
 		if voter.ID == 0 {
-			return voter, peers.RefuseChange(api.Code_NOT_FOUND,
+			return voter, peers.RejectChange(api.Code_NOT_FOUND,
 				"no member has this name; to add a new member, run %s", shellcmd.Format("conch members add %s ADDRESS", name))
 		}
 		if err := mgr.awaitSilence(ctx, voter, q.GetForce()); err != nil {
@@ -113,7 +113,7 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 			return voter, nil // already promoted
 		}
 		if learner.ID == 0 {
-			return learner, peers.RefuseChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
+			return learner, peers.RejectChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
 		}
 		return learner, mgr.promoteLocked(ctx, learner, q.GetForce())
 	default:
@@ -150,7 +150,7 @@ func (mgr *Manager) awaitSilence(ctx context.Context, m raftnode.Member, force b
 		silent := mgr.silentFor(ctx, m.ID)
 		switch {
 		case m.ID == mgr.self || silent < time.Since(begun):
-			return peers.RefuseChange(api.Code_MEMBER_REFUSED,
+			return peers.RejectChange(api.Code_MEMBER_REFUSED,
 				"the node is running and has its data; only a stopped or emptied member can be replaced")
 		case silent >= minSilenceToReplace:
 			return nil
@@ -192,9 +192,9 @@ func (mgr *Manager) remove(ctx context.Context, q *api.ChangeMemberRequest, vote
 	case err != nil:
 		return m, err
 	case m.ID == 0:
-		return m, peers.RefuseChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
+		return m, peers.RejectChange(api.Code_NOT_FOUND, "the node is not a member of the cluster")
 	case m.ID == mgr.self && len(mgr.loop.Group.Status().Members) == 1:
-		return m, peers.RefuseChange(api.Code_MEMBER_REFUSED, "cannot remove the last member: to shut the cluster down, stop the node")
+		return m, peers.RejectChange(api.Code_MEMBER_REFUSED, "cannot remove the last member: to shut the cluster down, stop the node")
 	case m.ID == mgr.self:
 		if err := mgr.loop.Group.TransferLeader(ctx, 0); err != nil {
 			return m, fmt.Errorf("the node is the leader, and leadership transfer failed: %w", err)

@@ -31,7 +31,7 @@ func TestNodeRemovalIsBlockedIfCellWouldLackQuorumOrLeader(t *testing.T) {
 		var replicas []*api.CellReplica
 		for i, state := range x.states {
 			node := fmt.Sprint("n", i+1)
-			row.Wanted, k.Nodes = append(row.Wanted, machine.Seat{Node: uint64(i + 1), Name: node, Stay: uint16(i + 1)}),
+			row.Wanted, k.Nodes = append(row.Wanted, machine.Seat{Node: uint64(i + 1), Name: node, Incarnation: uint16(i + 1)}),
 				append(k.Nodes, &api.NodeStatus{Name: node})
 			r := &api.CellReplica{
 				Node:   node,

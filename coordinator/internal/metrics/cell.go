@@ -85,7 +85,7 @@ func collectRaft(put putFunc, st raftnode.Status) {
 	put("conch_raft_snapshot_index", float64(st.Snapshot))
 	put("conch_raft_has_leader", oneIf(st.Leader != 0))
 	put("conch_raft_reads_waiting", float64(st.Reads))
-	put("conch_raft_refused_total", float64(st.Refused))
+	put("conch_raft_refused_total", float64(st.Rejected))
 	put("conch_raft_late_turns_total", float64(st.Late))
 	put("conch_wal_frames_total", float64(st.Log.Frames))
 	put("conch_wal_bytes", float64(st.Log.Bytes))

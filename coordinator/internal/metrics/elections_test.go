@@ -16,7 +16,7 @@ func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {
 	node := memcell.NewNode(t, time.Unix(1_700_000_000, 0))
 	cell := &Cell{FailedTerms: func() (r failedterms.Report) { return r }}
 	cell.Do = func(f func()) error {
-		node.Look(func(m *machine.Machine) {
+		node.Inspect(func(m *machine.Machine) {
 			cell.Machine = func() *machine.Machine { return m }
 			f()
 		})

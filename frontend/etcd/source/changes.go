@@ -107,7 +107,7 @@ func (c *changeReader) timedOut() bool {
 	if c.followEndedAt.IsZero() {
 		c.followEndedAt = time.Now()
 	}
-	return time.Since(c.followEndedAt) >= c.etcd.cfg.Patience && time.Since(c.lastResponseAt) >= c.etcd.cfg.Patience
+	return time.Since(c.followEndedAt) >= c.etcd.cfg.RequestTimeout && time.Since(c.lastResponseAt) >= c.etcd.cfg.RequestTimeout
 }
 
 // errWatchCanceled means that etcd has cancelled the watch.

@@ -68,7 +68,7 @@ func (o *old) dial(t *testing.T) *Etcd {
 	pb.RegisterWatchServer(server, o)
 	go func() { _ = server.Serve(l) }() // until Stop
 	t.Cleanup(server.Stop)
-	e, err := Dial(Config{Address: l.Addr().String(), Patience: testenv.Timeout})
+	e, err := Dial(Config{Address: l.Addr().String(), RequestTimeout: testenv.Timeout})
 	if err != nil {
 		t.Fatal(err)
 	}

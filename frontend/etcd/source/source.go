@@ -35,8 +35,8 @@ type Config struct {
 	TLS     *tls.Config // nil disables TLS
 	// User and Password are used to log in, and to log in again when the token expires. An empty User disables authentication.
 	User, Password string
-	// Patience is how long requests are retried while etcd does not respond.
-	Patience time.Duration
+	// RequestTimeout is how long requests are retried while etcd does not respond.
+	RequestTimeout time.Duration
 }
 
 // Etcd is a read-only client of an etcd cluster.
@@ -62,8 +62,8 @@ func Dial(cfg Config) (*Etcd, error) {
 	reconnect.MaxDelay = time.Second
 	conn, err := grpc.NewClient("dns:///"+cfg.Address, grpc.WithTransportCredentials(creds),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: cfg.Patience}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepAliveTime, Timeout: cfg.Patience}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: cfg.RequestTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepAliveTime, Timeout: cfg.RequestTimeout}))
 	if err != nil {
 		return nil, fmt.Errorf("etcd at %s: %w", cfg.Address, err)
 	}
@@ -120,7 +120,7 @@ func (e *Etcd) readRange(ctx context.Context, q *pb.RangeRequest) (*pb.RangeResp
 			return nil, ErrNoUser
 		case status.Code(err) != codes.Unavailable:
 			return got, err
-		case time.Since(start) >= e.cfg.Patience:
+		case time.Since(start) >= e.cfg.RequestTimeout:
 			return nil, unreachableError(err)
 		}
 		if err := sleep(ctx, retryInterval); err != nil {
@@ -183,7 +183,7 @@ func (e *Etcd) Keys(ctx context.Context, r Range, each func([]*mvccpb.KeyValue) 
 
 // currentRevision returns etcd's latest revision. It only needs read permission for the range.
 func (e *Etcd) currentRevision(ctx context.Context, r Range) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, e.cfg.RequestTimeout)
 	defer cancel()
 	got, err := e.readRange(ctx, &pb.RangeRequest{Key: r.key, RangeEnd: r.end, CountOnly: true})
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {

@@ -46,9 +46,9 @@ type Stream struct {
 	nextID     int64
 	lastNumber uint64 // the cell watch ID that was assigned last
 
-	pendingCreate   *watch  // the watch whose creation the cell has not confirmed yet
-	fragmenting     *watch  // the watch that has sent only some fragments of a revision
-	deferredUpdates []Heard // updates for other watches, held back until the last fragment is sent
+	pendingCreate   *watch   // the watch whose creation the cell has not confirmed yet
+	fragmenting     *watch   // the watch that has sent only some fragments of a revision
+	deferredUpdates []Update // updates for other watches, held back until the last fragment is sent
 	pendingFlush    []*watch
 	bufferedBytes   int
 	memoryLimit     int // in bytes; see LimitMemory

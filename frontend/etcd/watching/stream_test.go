@@ -50,19 +50,19 @@ func TestEventsOfOtherWatchesWaitForLastFragmentOfRevision(t *testing.T) {
 		if !s.Busy() {
 			t.Error("Busy = false while a watch is being created, want true so that later requests wait")
 		}
-		s.Hear([]Heard{{Watch: s.lastNumber, Started: true, Revision: 5}}, 5)
+		s.Hear([]Update{{Watch: s.lastNumber, Started: true, Revision: 5}}, 5)
 	}
-	want(s.Hear([]Heard{{Watch: 2, Events: events(6, 1), Revision: 6}, {Watch: 1, Events: events(7, 2), Revision: 6}}, 7),
+	want(s.Hear([]Update{{Watch: 2, Events: events(6, 1), Revision: 6}, {Watch: 1, Events: events(7, 2), Revision: 6}}, 7),
 		"1 at 6: 1 events", "0 at 7: 2 events of more")
 	if !s.Busy() {
 		t.Error("Busy = false between the fragments of a revision, want true so that requests wait")
 	}
-	want(s.Hear([]Heard{{Watch: 2, Events: events(7, 1), Revision: 7}, {Watch: 3, End: &End{Compacted: 7}}, {Revision: 7}}, 7))
-	want(s.Hear([]Heard{{Watch: 1, Events: events(7, 1), Revision: 7}}, 8),
+	want(s.Hear([]Update{{Watch: 2, Events: events(7, 1), Revision: 7}, {Watch: 3, End: &End{Compacted: 7}}, {Revision: 7}}, 7))
+	want(s.Hear([]Update{{Watch: 1, Events: events(7, 1), Revision: 7}}, 8),
 		"0 at 7: 1 events", "1 at 7: 1 events", "2 at 8: canceled compacted", "-1 at 7:")
 	want(s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}}, 8),
 		"0 at 8: canceled")
-	want(s.Hear([]Heard{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
+	want(s.Hear([]Update{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
 }
 
 // TestWatchBacklogIsSplitIntoSeveralResponses checks that a slow reader's backlog is split between revisions, and also within a revision if
@@ -75,10 +75,10 @@ func TestWatchBacklogIsSplitIntoSeveralResponses(t *testing.T) {
 		s := New()
 		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), Fragment: fragments}}
 		s.Ask(&pb.WatchRequest{RequestUnion: create}, 5)
-		s.Hear([]Heard{{Watch: 1, Started: true, Revision: 5}}, 5)
-		var heard []Heard
+		s.Hear([]Update{{Watch: 1, Started: true, Revision: 5}}, 5)
+		var heard []Update
 		for i, n := range []int{1, 3, 1, 1} {
-			h := Heard{Watch: 1, Events: events(uint64(6+i), n), Revision: uint64(6 + i)}
+			h := Update{Watch: 1, Events: events(uint64(6+i), n), Revision: uint64(6 + i)}
 			h.Events[0].Kv.Value = make([]byte, 400<<10) // All events of the revision share this Kv.
 			heard = append(heard, h)
 		}
@@ -94,8 +94,8 @@ func TestUnfragmentedWatchEndsIfRevisionDoesNotFitIntoMemory(t *testing.T) {
 		s := New()
 		s.LimitMemory(memory)
 		id := s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}, 1).Start.Number
-		part := Heard{Watch: id, Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: 2}}}, Bytes: 10 << 20, Revision: 1}
-		if out := s.Hear([]Heard{{Watch: id, Started: true}, part}, 2); len(out.Stop) != wantEnded {
+		part := Update{Watch: id, Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{ModRevision: 2}}}, Bytes: 10 << 20, Revision: 1}
+		if out := s.Hear([]Update{{Watch: id, Started: true}, part}, 2); len(out.Stop) != wantEnded {
 			t.Errorf("with %d MiB of memory, %d watches ended, want %d", memory>>20, len(out.Stop), wantEnded)
 		}
 	}
@@ -111,8 +111,8 @@ func TestBufferLimitCountsEncodedBytesOfAllWatches(t *testing.T) {
 		for range c.watches {
 			create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
 			id := s.Ask(create, 1).Start.Number
-			part := Heard{Watch: id, Events: events, Bytes: c.revisionMiB << 20, Revision: 1}
-			ended += len(s.Hear([]Heard{{Watch: id, Started: true}, part}, 2).Stop)
+			part := Update{Watch: id, Events: events, Bytes: c.revisionMiB << 20, Revision: 1}
+			ended += len(s.Hear([]Update{{Watch: id, Started: true}, part}, 2).Stop)
 		}
 		if ended != c.wantEnded {
 			t.Errorf("%d of %d watches ended for a revision of %d MiB, want %d", ended, c.watches, c.revisionMiB, c.wantEnded)

@@ -5,8 +5,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Heard is an update from the cell about a watch: its start, events, progress, or its end.
-type Heard struct {
+// Update is an update from the cell about a watch: its start, events, progress, or its end.
+type Update struct {
 	Watch    uint64 // the watch's ID in the cell; 0 means progress for all watches of the stream
 	Started  bool   // the cell has created the watch
 	Events   []*mvccpb.Event
@@ -22,7 +22,7 @@ type End struct {
 }
 
 // Hear processes updates from the cell in order, and returns the messages to send. now is the node's latest revision.
-func (s *Stream) Hear(list []Heard, now uint64) (out Step) {
+func (s *Stream) Hear(list []Update, now uint64) (out Step) {
 	for i := range list {
 		s.handleUpdate(&out, &list[i], now)
 	}
@@ -30,7 +30,7 @@ func (s *Stream) Hear(list []Heard, now uint64) (out Step) {
 	return out
 }
 
-func (s *Stream) handleUpdate(out *Step, h *Heard, now uint64) {
+func (s *Stream) handleUpdate(out *Step, h *Update, now uint64) {
 	w := s.byNumber[h.Watch]
 	switch {
 	case s.fragmenting != nil && s.fragmenting != w:
@@ -54,7 +54,7 @@ func (s *Stream) handleUpdate(out *Step, h *Heard, now uint64) {
 }
 
 // handleStatus handles an update without events: a watch's start, progress or end. w is nil for progress of all watches.
-func (s *Stream) handleStatus(out *Step, w *watch, h *Heard, now uint64) {
+func (s *Stream) handleStatus(out *Step, w *watch, h *Update, now uint64) {
 	switch {
 	case w == nil:
 		out.addResponse(h.Revision, &pb.WatchResponse{WatchId: noWatchID})
@@ -97,7 +97,7 @@ func (s *Stream) endWatch(out *Step, w *watch, e *End, now uint64) {
 }
 
 // handleEvents buffers a watch's events until the next flush. Fragments are sent immediately.
-func (s *Stream) handleEvents(out *Step, w *watch, h *Heard, now uint64) {
+func (s *Stream) handleEvents(out *Step, w *watch, h *Update, now uint64) {
 	w.unsentEvents, w.completeRevision = append(w.unsentEvents, h.Events...), h.Revision
 	for w.sendableEvents < len(w.unsentEvents) && revisionOf(w.unsentEvents[w.sendableEvents]) <= h.Revision {
 		w.sendableEvents++

@@ -34,8 +34,8 @@ type Config struct {
 	Addresses []string
 	TLS       *tls.Config // nil disables TLS
 	Digest    string      // NAME:PASSWORD for digest authentication; empty for none
-	// Patience is how long requests are retried while ZooKeeper does not respond.
-	Patience time.Duration
+	// RequestTimeout is how long requests are retried while ZooKeeper does not respond.
+	RequestTimeout time.Duration
 }
 
 // ZooKeeper is a read-only client of a ZooKeeper ensemble.
@@ -85,7 +85,7 @@ func (z *ZooKeeper) Close() { z.conn.Close() }
 
 func (z *ZooKeeper) dial(network, address string, timeout time.Duration) (net.Conn, error) {
 	if z.cfg.TLS != nil {
-		return tls.DialWithDialer(&net.Dialer{Timeout: max(timeout, z.cfg.Patience)}, network, address, z.cfg.TLS)
+		return tls.DialWithDialer(&net.Dialer{Timeout: max(timeout, z.cfg.RequestTimeout)}, network, address, z.cfg.TLS)
 	}
 	return net.DialTimeout(network, address, timeout)
 }
@@ -149,7 +149,7 @@ func (z *ZooKeeper) takeFired() map[string]bool {
 // retryWhileUnavailable runs request, and retries it while ZooKeeper is unavailable. The zk library's calls take no context, so
 // an abandoned call keeps running until the connection closes.
 func (z *ZooKeeper) retryWhileUnavailable(ctx context.Context, request func() error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, z.cfg.Patience, fmt.Errorf("no response within %v", z.cfg.Patience))
+	ctx, cancel := context.WithTimeoutCause(ctx, z.cfg.RequestTimeout, fmt.Errorf("no response within %v", z.cfg.RequestTimeout))
 	defer cancel()
 	for {
 		done := make(chan error, 1)

@@ -57,8 +57,8 @@ func (o *Op) Numbered() bool {
 	return o.Verb == Create && (o.Mode == Sequential || o.Mode == EphemeralSequential || o.Mode == SequentialWithTTL)
 }
 
-// Look adds the znodes that must be read before the operation can be applied.
-func (w *Wants) Look(o *Op) {
+// AddReads adds the znodes that must be read before the operation can be applied.
+func (w *Wants) AddReads(o *Op) {
 	switch o.Verb {
 	case Create, Delete, Reap:
 		if len(o.Path) > 0 && o.Path[0] == '/' {

@@ -87,7 +87,7 @@ With --follow, the import keeps copying changes. To migrate:
 
 // dial connects and logs in to the source etcd cluster.
 func (i etcdImport) dial(ctx context.Context, timeout time.Duration) (*source.Etcd, error) {
-	cfg := source.Config{User: i.user, Patience: timeout}
+	cfg := source.Config{User: i.user, RequestTimeout: timeout}
 	address, https := strings.CutPrefix(strings.TrimPrefix(strings.TrimSuffix(i.from, "/"), "http://"), "https://")
 	cfg.Address = address
 	switch {

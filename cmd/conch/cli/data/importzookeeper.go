@@ -95,7 +95,7 @@ func (i zooKeeperImport) config(timeout time.Duration) (cfg source.Config, err e
 	case (i.user == "") != (i.passwordFile == ""):
 		return cfg, app.UsageErrorf("--from-user and --from-password-file must be used together")
 	}
-	cfg.Patience = timeout
+	cfg.RequestTimeout = timeout
 	cfg.Addresses, err = config.SplitWords(i.from)
 	if err != nil {
 		return cfg, app.UsageErrorf("--from %q: %v", i.from, err)

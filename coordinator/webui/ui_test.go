@@ -30,12 +30,12 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// pageHarness is a state machine and the web UI's Page, without a server.
+// pageHarness is a state machine and the web UI's UI, without a server.
 type pageHarness struct {
 	t  testing.TB
 	m  *machine.Machine
 	mu sync.Mutex // serializes access, as the node's loop does
-	*Page
+	*UI
 	hidden atomic.Value // a view that no reader may see
 	part   *Part        // the part of the web UI that readers see; nil means everything
 }
@@ -43,7 +43,7 @@ type pageHarness struct {
 func newPageHarness(t testing.TB) *pageHarness {
 	s := &pageHarness{t: t, m: machine.New(machine.Limits{})}
 	t.Cleanup(s.m.Close)
-	s.Page = New(Config{
+	s.UI = New(Config{
 		Do: func(_ context.Context, f func()) bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -332,7 +332,7 @@ func TestLockViewShowsHolderAndQueue(t *testing.T) {
 func TestLockViewShowsWhatHolderWaitsFor(t *testing.T) {
 	s := newPageHarness(t)
 	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
-	again.Keep, under.Under = true, []locks.Token{3}
+	again.Cache, under.Under = true, []locks.Token{3}
 	s.applyOps(acquireOp(2, 1, "b"), acquireOp(1, 1, "a/x"), &machine.Release{
 		Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2,
 	}, again, under)
@@ -413,7 +413,7 @@ func TestWarningsAreOrderedByImportance(t *testing.T) {
 	}
 	// conch status gets the same warnings. With limited permissions, it gets only the warnings about permitted items.
 	names := func(part *Part) (list []string) {
-		for _, l := range s.Look(t.Context(), part) {
+		for _, l := range s.Warnings(t.Context(), part) {
 			list = append(list, l.GetWhat()+"/"+l.GetName())
 		}
 		return list

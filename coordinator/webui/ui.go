@@ -73,12 +73,12 @@ const (
 	idleCatalogTTL = 30 * time.Second
 )
 
-// Page is the web UI of one cell on one node.
-type Page struct {
-	cfg      Config
-	tabs     atomic.Int64
-	lookups  atomic.Int64  // calls of Look in progress
-	loopSlot chan struct{} // has an element while a tab has work on the event loop
+// UI is the web UI of one cell on one node.
+type UI struct {
+	cfg          Config
+	tabs         atomic.Int64
+	warningCalls atomic.Int64  // calls of Warnings in progress
+	loopSlot     chan struct{} // has an element while a tab has work on the event loop
 
 	// The cell's event loop owns the following fields.
 	catalog         *catalog // nil if it has had no users for idleCatalogTTL
@@ -88,12 +88,12 @@ type Page struct {
 }
 
 // New returns the web UI of a cell.
-func New(cfg Config) *Page {
-	return &Page{cfg: cfg, loopSlot: make(chan struct{}, 1), listRefs: map[listRef]int{}}
+func New(cfg Config) *UI {
+	return &UI{cfg: cfg, loopSlot: make(chan struct{}, 1), listRefs: map[listRef]int{}}
 }
 
 // Register adds the web UI's routes to mux.
-func (p *Page) Register(mux *http.ServeMux) {
+func (p *UI) Register(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", assetHandler)
 	mux.Handle("GET /page/", assetHandler)
 	mux.HandleFunc("POST /page/stream", p.serveStream)
@@ -103,10 +103,10 @@ func (p *Page) Register(mux *http.ServeMux) {
 }
 
 // Restored must be called within Do after a snapshot has replaced the state machine's state.
-func (p *Page) Restored() { p.catalog, p.cachedWarnings = nil, nil }
+func (p *UI) Restored() { p.catalog, p.cachedWarnings = nil, nil }
 
 // ensureCatalog returns the catalog, and creates it if necessary.
-func (p *Page) ensureCatalog() *catalog {
+func (p *UI) ensureCatalog() *catalog {
 	if p.catalog == nil {
 		spareBytes := math.MaxInt
 		if p.cfg.SpareMemory != nil {
@@ -136,13 +136,13 @@ type tab struct {
 }
 
 // retainLists increments the reference counts of lists. releaseLists decrements them, and drops unused search results.
-func (p *Page) retainLists(lists []listRef) {
+func (p *UI) retainLists(lists []listRef) {
 	for _, u := range lists {
 		p.listRefs[u]++
 	}
 }
 
-func (p *Page) releaseLists(lists []listRef) {
+func (p *UI) releaseLists(lists []listRef) {
 	for _, u := range lists {
 		p.listRefs[u]--
 		if p.listRefs[u] > 0 {
@@ -158,11 +158,11 @@ func (p *Page) releaseLists(lists []listRef) {
 	}
 }
 
-// catalogUsers returns the number of open tabs and running calls of [Page.Look].
-func (p *Page) catalogUsers() int64 { return p.tabs.Load() + p.lookups.Load() }
+// catalogUsers returns the number of open tabs and running calls of [UI.Warnings].
+func (p *UI) catalogUsers() int64 { return p.tabs.Load() + p.warningCalls.Load() }
 
 // closeIdleCatalog frees the catalog if it has no users.
-func (p *Page) closeIdleCatalog() {
+func (p *UI) closeIdleCatalog() {
 	if p.catalogUsers() == 0 && p.catalog != nil {
 		p.catalog.close()
 		p.catalog, p.cachedWarnings = nil, nil
