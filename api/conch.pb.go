@@ -800,7 +800,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{86, 0}
+	return file_conch_proto_rawDescGZIP(), []int{87, 0}
 }
 
 type Compare_Result int32
@@ -852,7 +852,7 @@ func (x Compare_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Result.Descriptor instead.
 func (Compare_Result) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{86, 1}
+	return file_conch_proto_rawDescGZIP(), []int{87, 1}
 }
 
 type PlanRunResponse_Action int32
@@ -907,7 +907,7 @@ func (x PlanRunResponse_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlanRunResponse_Action.Descriptor instead.
 func (PlanRunResponse_Action) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{103, 0}
+	return file_conch_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Error describes a rejected or failed request.
@@ -929,8 +929,11 @@ type Error struct {
 	CircleLength    uint32                 `protobuf:"varint,14,opt,name=circle_length,json=circleLength,proto3" json:"circle_length,omitempty"`            // total number of steps in the cycle
 	Endpoints       []string               `protobuf:"bytes,15,rep,name=endpoints,proto3" json:"endpoints,omitempty"`                                       // for CELL_ELSEWHERE: client addresses of the nodes that host the cell
 	HolderExpiresMs uint64                 `protobuf:"varint,16,opt,name=holder_expires_ms,json=holderExpiresMs,proto3" json:"holder_expires_ms,omitempty"` // if the holder is a lock handle: time until its lock expires without a renewal
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For HELD and a claim that timed out: the former holder that the lock waits for longest. It is
+	// set only if there is no current holder, or the former holder is in the way too.
+	Stopping      *StoppingHolder `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -1075,6 +1078,134 @@ func (x *Error) GetHolderExpiresMs() uint64 {
 	return 0
 }
 
+func (x *Error) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
+}
+
+// StoppingHolder is a holder or leader that has lost its grant without releasing it. Its token is
+// invalid, but it keeps its place until it confirms its stop, or until its deadline and lock delay
+// have passed. The deadline is the session's at the time of the loss, or the end of the maximum hold
+// time if that is earlier. Release or Resign with `ended`, and ReleaseHandle, confirm the stop.
+// CloseSession and a forced intervention move the deadline to the present.
+type StoppingHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Identity      string                 `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"` // as in LockHolder
+	Permits       uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
+	Mode          Mode                   `protobuf:"varint,6,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
+	RemainingMs   uint64                 `protobuf:"varint,7,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`   // time until the place is freed without a confirmation
+	DeadlineMs    uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`      // the part of remaining_ms that a forced intervention would skip
+	LastHeardMs   uint64                 `protobuf:"varint,9,opt,name=last_heard_ms,json=lastHeardMs,proto3" json:"last_heard_ms,omitempty"` // time since the last keep-alive before the loss
+	Name          string                 `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`                                    // the lock or election; for a claim with several locks, the first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoppingHolder) Reset() {
+	*x = StoppingHolder{}
+	mi := &file_conch_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoppingHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoppingHolder) ProtoMessage() {}
+
+func (x *StoppingHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoppingHolder.ProtoReflect.Descriptor instead.
+func (*StoppingHolder) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StoppingHolder) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *StoppingHolder) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *StoppingHolder) GetPermits() uint32 {
+	if x != nil {
+		return x.Permits
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetMode() Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return Mode_EXCLUSIVE
+}
+
+func (x *StoppingHolder) GetRemainingMs() uint64 {
+	if x != nil {
+		return x.RemainingMs
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetDeadlineMs() uint64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetLastHeardMs() uint64 {
+	if x != nil {
+		return x.LastHeardMs
+	}
+	return 0
+}
+
+func (x *StoppingHolder) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // CircleStep is one lock in a deadlock cycle, with the session that blocks it. It is empty if the
 // caller may not read the lock.
 type CircleStep struct {
@@ -1090,7 +1221,7 @@ type CircleStep struct {
 
 func (x *CircleStep) Reset() {
 	*x = CircleStep{}
-	mi := &file_conch_proto_msgTypes[1]
+	mi := &file_conch_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1233,7 @@ func (x *CircleStep) String() string {
 func (*CircleStep) ProtoMessage() {}
 
 func (x *CircleStep) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[1]
+	mi := &file_conch_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1246,7 @@ func (x *CircleStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CircleStep.ProtoReflect.Descriptor instead.
 func (*CircleStep) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{1}
+	return file_conch_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CircleStep) GetName() string {
@@ -1163,7 +1294,7 @@ type ClientFrames struct {
 
 func (x *ClientFrames) Reset() {
 	*x = ClientFrames{}
-	mi := &file_conch_proto_msgTypes[2]
+	mi := &file_conch_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1306,7 @@ func (x *ClientFrames) String() string {
 func (*ClientFrames) ProtoMessage() {}
 
 func (x *ClientFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[2]
+	mi := &file_conch_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1319,7 @@ func (x *ClientFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrames.ProtoReflect.Descriptor instead.
 func (*ClientFrames) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{2}
+	return file_conch_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ClientFrames) GetRequests() []*Request {
@@ -1208,7 +1339,7 @@ type ServerFrames struct {
 
 func (x *ServerFrames) Reset() {
 	*x = ServerFrames{}
-	mi := &file_conch_proto_msgTypes[3]
+	mi := &file_conch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1351,7 @@ func (x *ServerFrames) String() string {
 func (*ServerFrames) ProtoMessage() {}
 
 func (x *ServerFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[3]
+	mi := &file_conch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1364,7 @@ func (x *ServerFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrames.ProtoReflect.Descriptor instead.
 func (*ServerFrames) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{3}
+	return file_conch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ServerFrames) GetResponses() []*Response {
@@ -1305,7 +1436,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_conch_proto_msgTypes[4]
+	mi := &file_conch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1448,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[4]
+	mi := &file_conch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1461,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{4}
+	return file_conch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Request) GetId() uint64 {
@@ -2120,7 +2251,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_conch_proto_msgTypes[5]
+	mi := &file_conch_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2263,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[5]
+	mi := &file_conch_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2276,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{5}
+	return file_conch_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Response) GetId() uint64 {
@@ -2920,7 +3051,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_conch_proto_msgTypes[6]
+	mi := &file_conch_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3063,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[6]
+	mi := &file_conch_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3076,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{6}
+	return file_conch_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Hello) GetCell() string {
@@ -2986,7 +3117,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_conch_proto_msgTypes[7]
+	mi := &file_conch_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3129,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[7]
+	mi := &file_conch_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3142,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{7}
+	return file_conch_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HelloResponse) GetCell() string {
@@ -3074,7 +3205,7 @@ type AuthenticateRequest struct {
 
 func (x *AuthenticateRequest) Reset() {
 	*x = AuthenticateRequest{}
-	mi := &file_conch_proto_msgTypes[8]
+	mi := &file_conch_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3217,7 @@ func (x *AuthenticateRequest) String() string {
 func (*AuthenticateRequest) ProtoMessage() {}
 
 func (x *AuthenticateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[8]
+	mi := &file_conch_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3230,7 @@ func (x *AuthenticateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthenticateRequest.ProtoReflect.Descriptor instead.
 func (*AuthenticateRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{8}
+	return file_conch_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AuthenticateRequest) GetCell() string {
@@ -3126,7 +3257,7 @@ type AuthenticateResponse struct {
 
 func (x *AuthenticateResponse) Reset() {
 	*x = AuthenticateResponse{}
-	mi := &file_conch_proto_msgTypes[9]
+	mi := &file_conch_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3269,7 @@ func (x *AuthenticateResponse) String() string {
 func (*AuthenticateResponse) ProtoMessage() {}
 
 func (x *AuthenticateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[9]
+	mi := &file_conch_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3282,7 @@ func (x *AuthenticateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthenticateResponse.ProtoReflect.Descriptor instead.
 func (*AuthenticateResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{9}
+	return file_conch_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AuthenticateResponse) GetExpiresInMs() uint64 {
@@ -3179,7 +3310,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_conch_proto_msgTypes[10]
+	mi := &file_conch_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3322,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[10]
+	mi := &file_conch_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3335,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{10}
+	return file_conch_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeaderHint) GetNode() string {
@@ -3247,7 +3378,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_conch_proto_msgTypes[11]
+	mi := &file_conch_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3390,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[11]
+	mi := &file_conch_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3403,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{11}
+	return file_conch_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OpenSessionRequest) GetCell() string {
@@ -3354,7 +3485,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_conch_proto_msgTypes[12]
+	mi := &file_conch_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3497,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[12]
+	mi := &file_conch_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3510,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{12}
+	return file_conch_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *OpenSessionResponse) GetSession() uint64 {
@@ -3436,7 +3567,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_conch_proto_msgTypes[13]
+	mi := &file_conch_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3579,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[13]
+	mi := &file_conch_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3592,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{13}
+	return file_conch_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepAliveRequest) GetCell() string {
@@ -3490,7 +3621,7 @@ type KeepAlive struct {
 
 func (x *KeepAlive) Reset() {
 	*x = KeepAlive{}
-	mi := &file_conch_proto_msgTypes[14]
+	mi := &file_conch_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3633,7 @@ func (x *KeepAlive) String() string {
 func (*KeepAlive) ProtoMessage() {}
 
 func (x *KeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[14]
+	mi := &file_conch_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3646,7 @@ func (x *KeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlive.ProtoReflect.Descriptor instead.
 func (*KeepAlive) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{14}
+	return file_conch_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeepAlive) GetSession() uint64 {
@@ -3540,16 +3671,19 @@ func (x *KeepAlive) GetTtlMs() uint64 {
 }
 
 type KeepAliveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Alive         []*KeepAlive           `protobuf:"bytes,1,rep,name=alive,proto3" json:"alive,omitempty"`
-	Ended         []uint64               `protobuf:"varint,2,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Alive []*KeepAlive           `protobuf:"bytes,1,rep,name=alive,proto3" json:"alive,omitempty"`
+	Ended []uint64               `protobuf:"varint,2,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	// The sessions in alive that have a StoppingHolder. The keep-alive has not extended that holder's
+	// deadline, so a client with one claim per session must treat its claim as lost.
+	Lost          []uint64 `protobuf:"varint,180,rep,packed,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_conch_proto_msgTypes[15]
+	mi := &file_conch_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3695,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[15]
+	mi := &file_conch_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3708,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{15}
+	return file_conch_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeepAliveResponse) GetAlive() []*KeepAlive {
@@ -3587,6 +3721,13 @@ func (x *KeepAliveResponse) GetAlive() []*KeepAlive {
 func (x *KeepAliveResponse) GetEnded() []uint64 {
 	if x != nil {
 		return x.Ended
+	}
+	return nil
+}
+
+func (x *KeepAliveResponse) GetLost() []uint64 {
+	if x != nil {
+		return x.Lost
 	}
 	return nil
 }
@@ -3605,7 +3746,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_conch_proto_msgTypes[16]
+	mi := &file_conch_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +3758,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[16]
+	mi := &file_conch_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +3771,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{16}
+	return file_conch_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Alive) GetSessions() []*KeepAlive {
@@ -3647,18 +3788,20 @@ func (x *Alive) GetReconnectSpreadMs() uint32 {
 	return 0
 }
 
+// CloseSession ends the caller's session. Send it only once the session's work has stopped. If the
+// session has ended already, the request still moves the deadline of its StoppingHolders to the present.
 type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Reason        string                 `protobuf:"bytes,180,opt,name=reason,proto3" json:"reason,omitempty"` // as in ResignRequest, for everything that the session still holds
+	Reason        string                 `protobuf:"bytes,180,opt,name=reason,proto3" json:"reason,omitempty"` // as in ResignRequest, for everything that the session still holds; "lost" if the client had given the session up
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_conch_proto_msgTypes[17]
+	mi := &file_conch_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3670,7 +3813,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[17]
+	mi := &file_conch_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3683,7 +3826,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{17}
+	return file_conch_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CloseSessionRequest) GetCell() string {
@@ -3716,7 +3859,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_conch_proto_msgTypes[18]
+	mi := &file_conch_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3871,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[18]
+	mi := &file_conch_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3884,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{18}
+	return file_conch_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CloseSessionResponse) GetRevision() uint64 {
@@ -3756,15 +3899,16 @@ type EndSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // at most 256 bytes
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`         // the operator's name, as reported by the client; at most 128 bytes
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`  // at most 256 bytes
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`          // the operator's name, as reported by the client; at most 128 bytes
+	Force         bool                   `protobuf:"varint,180,opt,name=force,proto3" json:"force,omitempty"` // do not wait for the holders to confirm their stop; also accepted while an ended session has StoppingHolders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_conch_proto_msgTypes[19]
+	mi := &file_conch_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3920,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[19]
+	mi := &file_conch_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3933,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{19}
+	return file_conch_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndSessionRequest) GetCell() string {
@@ -3820,16 +3964,24 @@ func (x *EndSessionRequest) GetBy() string {
 	return ""
 }
 
+func (x *EndSessionRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type EndSessionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Stopping      *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"` // the session's former holder that is waited for longest, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndSessionResponse) Reset() {
 	*x = EndSessionResponse{}
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +3993,7 @@ func (x *EndSessionResponse) String() string {
 func (*EndSessionResponse) ProtoMessage() {}
 
 func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +4006,7 @@ func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionResponse.ProtoReflect.Descriptor instead.
 func (*EndSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{20}
+	return file_conch_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndSessionResponse) GetRevision() uint64 {
@@ -3862,6 +4014,13 @@ func (x *EndSessionResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *EndSessionResponse) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
 }
 
 // AttachSession binds a session to this stream after a reconnect, and returns the session's claims
@@ -3878,7 +4037,7 @@ type AttachSessionRequest struct {
 
 func (x *AttachSessionRequest) Reset() {
 	*x = AttachSessionRequest{}
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3890,7 +4049,7 @@ func (x *AttachSessionRequest) String() string {
 func (*AttachSessionRequest) ProtoMessage() {}
 
 func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3903,7 +4062,7 @@ func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionRequest.ProtoReflect.Descriptor instead.
 func (*AttachSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{21}
+	return file_conch_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AttachSessionRequest) GetCell() string {
@@ -3943,7 +4102,7 @@ type AttachSessionResponse struct {
 
 func (x *AttachSessionResponse) Reset() {
 	*x = AttachSessionResponse{}
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4114,7 @@ func (x *AttachSessionResponse) String() string {
 func (*AttachSessionResponse) ProtoMessage() {}
 
 func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4127,7 @@ func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionResponse.ProtoReflect.Descriptor instead.
 func (*AttachSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{22}
+	return file_conch_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AttachSessionResponse) GetSession() uint64 {
@@ -4025,7 +4184,7 @@ type SessionEnded struct {
 
 func (x *SessionEnded) Reset() {
 	*x = SessionEnded{}
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4196,7 @@ func (x *SessionEnded) String() string {
 func (*SessionEnded) ProtoMessage() {}
 
 func (x *SessionEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4209,7 @@ func (x *SessionEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnded.ProtoReflect.Descriptor instead.
 func (*SessionEnded) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{23}
+	return file_conch_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SessionEnded) GetSession() uint64 {
@@ -4101,7 +4260,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4272,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4285,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{24}
+	return file_conch_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -4225,7 +4384,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4396,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4409,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{25}
+	return file_conch_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListSessionsRequest) GetCell() string {
@@ -4292,7 +4451,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4463,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4476,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{26}
+	return file_conch_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -4352,7 +4511,7 @@ type ShowSessionRequest struct {
 
 func (x *ShowSessionRequest) Reset() {
 	*x = ShowSessionRequest{}
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4523,7 @@ func (x *ShowSessionRequest) String() string {
 func (*ShowSessionRequest) ProtoMessage() {}
 
 func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4536,7 @@ func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionRequest.ProtoReflect.Descriptor instead.
 func (*ShowSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{27}
+	return file_conch_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ShowSessionRequest) GetCell() string {
@@ -4411,7 +4570,7 @@ type ShowSessionResponse struct {
 
 func (x *ShowSessionResponse) Reset() {
 	*x = ShowSessionResponse{}
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4582,7 @@ func (x *ShowSessionResponse) String() string {
 func (*ShowSessionResponse) ProtoMessage() {}
 
 func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4595,7 @@ func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionResponse.ProtoReflect.Descriptor instead.
 func (*ShowSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{28}
+	return file_conch_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ShowSessionResponse) GetSession() *SessionInfo {
@@ -4466,7 +4625,7 @@ type ClaimItem struct {
 
 func (x *ClaimItem) Reset() {
 	*x = ClaimItem{}
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +4637,7 @@ func (x *ClaimItem) String() string {
 func (*ClaimItem) ProtoMessage() {}
 
 func (x *ClaimItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +4650,7 @@ func (x *ClaimItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimItem.ProtoReflect.Descriptor instead.
 func (*ClaimItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{29}
+	return file_conch_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClaimItem) GetName() string {
@@ -4553,7 +4712,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4565,7 +4724,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4578,7 +4737,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{30}
+	return file_conch_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AcquireRequest) GetCell() string {
@@ -4698,7 +4857,7 @@ type Predecessor struct {
 
 func (x *Predecessor) Reset() {
 	*x = Predecessor{}
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4869,7 @@ func (x *Predecessor) String() string {
 func (*Predecessor) ProtoMessage() {}
 
 func (x *Predecessor) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4882,7 @@ func (x *Predecessor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Predecessor.ProtoReflect.Descriptor instead.
 func (*Predecessor) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{31}
+	return file_conch_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Predecessor) GetToken() uint64 {
@@ -4810,7 +4969,7 @@ type AcquireResponse struct {
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4981,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4994,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{32}
+	return file_conch_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AcquireResponse) GetSession() uint64 {
@@ -4945,7 +5104,7 @@ type ClaimEvent struct {
 
 func (x *ClaimEvent) Reset() {
 	*x = ClaimEvent{}
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5116,7 @@ func (x *ClaimEvent) String() string {
 func (*ClaimEvent) ProtoMessage() {}
 
 func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5129,7 @@ func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimEvent.ProtoReflect.Descriptor instead.
 func (*ClaimEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{33}
+	return file_conch_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClaimEvent) GetSession() uint64 {
@@ -5035,7 +5194,7 @@ type WatchContentionRequest struct {
 
 func (x *WatchContentionRequest) Reset() {
 	*x = WatchContentionRequest{}
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5206,7 @@ func (x *WatchContentionRequest) String() string {
 func (*WatchContentionRequest) ProtoMessage() {}
 
 func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5219,7 @@ func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContentionRequest.ProtoReflect.Descriptor instead.
 func (*WatchContentionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{34}
+	return file_conch_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WatchContentionRequest) GetCell() string {
@@ -5104,7 +5263,7 @@ type Contention struct {
 
 func (x *Contention) Reset() {
 	*x = Contention{}
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5116,7 +5275,7 @@ func (x *Contention) String() string {
 func (*Contention) ProtoMessage() {}
 
 func (x *Contention) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5129,7 +5288,7 @@ func (x *Contention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contention.ProtoReflect.Descriptor instead.
 func (*Contention) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{35}
+	return file_conch_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Contention) GetSession() uint64 {
@@ -5175,14 +5334,14 @@ type ReleaseRequest struct {
 	Acked         uint64                 `protobuf:"varint,4,opt,name=acked,proto3" json:"acked,omitempty"`
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`    // any lock of the claim; all its locks are released
 	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"` // for a cached lock, the last token used
-	Ended         bool                   `protobuf:"varint,7,opt,name=ended,proto3" json:"ended,omitempty"` // the protected work has stopped; if the grant was already lost, this ends the lock's delay
+	Ended         bool                   `protobuf:"varint,7,opt,name=ended,proto3" json:"ended,omitempty"` // the protected work has stopped; if the grant was lost, this confirms the stop, even after the session has ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5353,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5366,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{36}
+	return file_conch_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReleaseRequest) GetCell() string {
@@ -5270,7 +5429,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5441,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5454,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{37}
+	return file_conch_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReleaseResponse) GetRevision() uint64 {
@@ -5329,7 +5488,7 @@ type CancelClaimRequest struct {
 
 func (x *CancelClaimRequest) Reset() {
 	*x = CancelClaimRequest{}
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5500,7 @@ func (x *CancelClaimRequest) String() string {
 func (*CancelClaimRequest) ProtoMessage() {}
 
 func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5513,7 @@ func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimRequest.ProtoReflect.Descriptor instead.
 func (*CancelClaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{38}
+	return file_conch_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CancelClaimRequest) GetCell() string {
@@ -5402,7 +5561,7 @@ type CancelClaimResponse struct {
 
 func (x *CancelClaimResponse) Reset() {
 	*x = CancelClaimResponse{}
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5573,7 @@ func (x *CancelClaimResponse) String() string {
 func (*CancelClaimResponse) ProtoMessage() {}
 
 func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5586,7 @@ func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimResponse.ProtoReflect.Descriptor instead.
 func (*CancelClaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{39}
+	return file_conch_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CancelClaimResponse) GetWasGranted() bool {
@@ -5465,7 +5624,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5636,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5649,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{40}
+	return file_conch_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LockHolder) GetSession() uint64 {
@@ -5598,7 +5757,7 @@ type HolderWait struct {
 
 func (x *HolderWait) Reset() {
 	*x = HolderWait{}
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5769,7 @@ func (x *HolderWait) String() string {
 func (*HolderWait) ProtoMessage() {}
 
 func (x *HolderWait) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5782,7 @@ func (x *HolderWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderWait.ProtoReflect.Descriptor instead.
 func (*HolderWait) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{41}
+	return file_conch_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HolderWait) GetNames() []string {
@@ -5678,7 +5837,7 @@ type LockWaiter struct {
 
 func (x *LockWaiter) Reset() {
 	*x = LockWaiter{}
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5849,7 @@ func (x *LockWaiter) String() string {
 func (*LockWaiter) ProtoMessage() {}
 
 func (x *LockWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5862,7 @@ func (x *LockWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWaiter.ProtoReflect.Descriptor instead.
 func (*LockWaiter) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{42}
+	return file_conch_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LockWaiter) GetSession() uint64 {
@@ -5780,15 +5939,16 @@ type LockInfo struct {
 	DelayedMs     uint64                 `protobuf:"varint,7,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"` // remaining time during which the lock is not granted
 	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`                    // revision at which the record last changed
 	WaiterCount   uint32                 `protobuf:"varint,9,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
-	Last          *Predecessor           `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`   // the most recent tenure that has ended
-	Ended         []*Predecessor         `protobuf:"bytes,11,rep,name=ended,proto3" json:"ended,omitempty"` // the tenures that ended at this revision
+	Last          *Predecessor           `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`          // the most recent tenure that has ended
+	Ended         []*Predecessor         `protobuf:"bytes,11,rep,name=ended,proto3" json:"ended,omitempty"`        // the tenures that ended at this revision
+	Stopping      []*StoppingHolder      `protobuf:"bytes,180,rep,name=stopping,proto3" json:"stopping,omitempty"` // the first 16 former holders that keep their place; not set in watch events
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LockInfo) Reset() {
 	*x = LockInfo{}
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5800,7 +5960,7 @@ func (x *LockInfo) String() string {
 func (*LockInfo) ProtoMessage() {}
 
 func (x *LockInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5813,7 +5973,7 @@ func (x *LockInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockInfo.ProtoReflect.Descriptor instead.
 func (*LockInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{43}
+	return file_conch_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LockInfo) GetName() string {
@@ -5893,6 +6053,13 @@ func (x *LockInfo) GetEnded() []*Predecessor {
 	return nil
 }
 
+func (x *LockInfo) GetStopping() []*StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
+}
+
 type ListLocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -5905,7 +6072,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6084,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6097,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{44}
+	return file_conch_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLocksRequest) GetCell() string {
@@ -5972,7 +6139,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6151,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6164,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{45}
+	return file_conch_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListLocksResponse) GetLocks() []*LockInfo {
@@ -6031,7 +6198,7 @@ type ShowLockRequest struct {
 
 func (x *ShowLockRequest) Reset() {
 	*x = ShowLockRequest{}
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6210,7 @@ func (x *ShowLockRequest) String() string {
 func (*ShowLockRequest) ProtoMessage() {}
 
 func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6223,7 @@ func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockRequest.ProtoReflect.Descriptor instead.
 func (*ShowLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{46}
+	return file_conch_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShowLockRequest) GetCell() string {
@@ -6084,7 +6251,7 @@ type ShowLockResponse struct {
 
 func (x *ShowLockResponse) Reset() {
 	*x = ShowLockResponse{}
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6096,7 +6263,7 @@ func (x *ShowLockResponse) String() string {
 func (*ShowLockResponse) ProtoMessage() {}
 
 func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6109,7 +6276,7 @@ func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockResponse.ProtoReflect.Descriptor instead.
 func (*ShowLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{47}
+	return file_conch_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ShowLockResponse) GetLock() *LockInfo {
@@ -6146,7 +6313,7 @@ type LockHistoryRequest struct {
 
 func (x *LockHistoryRequest) Reset() {
 	*x = LockHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6158,7 +6325,7 @@ func (x *LockHistoryRequest) String() string {
 func (*LockHistoryRequest) ProtoMessage() {}
 
 func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6171,7 +6338,7 @@ func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryRequest.ProtoReflect.Descriptor instead.
 func (*LockHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{48}
+	return file_conch_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LockHistoryRequest) GetCell() string {
@@ -6225,7 +6392,7 @@ type LockTenure struct {
 
 func (x *LockTenure) Reset() {
 	*x = LockTenure{}
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6404,7 @@ func (x *LockTenure) String() string {
 func (*LockTenure) ProtoMessage() {}
 
 func (x *LockTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6417,7 @@ func (x *LockTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockTenure.ProtoReflect.Descriptor instead.
 func (*LockTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{49}
+	return file_conch_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LockTenure) GetName() string {
@@ -6372,7 +6539,7 @@ type LockHistoryResponse struct {
 
 func (x *LockHistoryResponse) Reset() {
 	*x = LockHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6551,7 @@ func (x *LockHistoryResponse) String() string {
 func (*LockHistoryResponse) ProtoMessage() {}
 
 func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6564,7 @@ func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryResponse.ProtoReflect.Descriptor instead.
 func (*LockHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{50}
+	return file_conch_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LockHistoryResponse) GetTenures() []*LockTenure {
@@ -6435,7 +6602,7 @@ func (x *LockHistoryResponse) GetComplete() bool {
 	return false
 }
 
-// BreakLock forcibly ends the grant with the given token. It also
+// BreakLock ends the grant with the given token, whose holder becomes a StoppingHolder. It also
 // accepts the token of the last ended grant, and ends that grant's remaining at_least_ms. It never
 // shortens a lock delay, except for the wait after a restore with force_token.
 type BreakLockRequest struct {
@@ -6445,8 +6612,9 @@ type BreakLockRequest struct {
 	Token  uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"` // the operator's name, as reported by the client; at most 128 bytes
-	// Set instead of token for a forced break, which also ends the wait after a restore on all locks
-	// that the token held.
+	// Set instead of token for a forced break, which does not wait for the holder to confirm its stop.
+	// It also accepts the token of a StoppingHolder, and ends the wait after a restore on all locks that
+	// the token held.
 	ForceToken    uint64 `protobuf:"varint,6,opt,name=force_token,json=forceToken,proto3" json:"force_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6454,7 +6622,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6634,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6647,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{51}
+	return file_conch_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BreakLockRequest) GetCell() string {
@@ -6527,13 +6695,14 @@ func (x *BreakLockRequest) GetForceToken() uint64 {
 type BreakLockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Stopping      *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"` // the former holder, if it keeps its place
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6545,7 +6714,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6558,7 +6727,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{52}
+	return file_conch_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BreakLockResponse) GetRevision() uint64 {
@@ -6566,6 +6735,13 @@ func (x *BreakLockResponse) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *BreakLockResponse) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
 }
 
 type CheckTokenRequest struct {
@@ -6579,7 +6755,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6591,7 +6767,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6604,7 +6780,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{53}
+	return file_conch_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckTokenRequest) GetCell() string {
@@ -6639,7 +6815,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6651,7 +6827,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6664,7 +6840,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{54}
+	return file_conch_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckTokenResponse) GetCurrent() bool {
@@ -6709,7 +6885,7 @@ type ResizeSemaphoreRequest struct {
 
 func (x *ResizeSemaphoreRequest) Reset() {
 	*x = ResizeSemaphoreRequest{}
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6721,7 +6897,7 @@ func (x *ResizeSemaphoreRequest) String() string {
 func (*ResizeSemaphoreRequest) ProtoMessage() {}
 
 func (x *ResizeSemaphoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6734,7 +6910,7 @@ func (x *ResizeSemaphoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeSemaphoreRequest.ProtoReflect.Descriptor instead.
 func (*ResizeSemaphoreRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{55}
+	return file_conch_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ResizeSemaphoreRequest) GetCell() string {
@@ -6790,7 +6966,7 @@ type ResizeSemaphoreResponse struct {
 
 func (x *ResizeSemaphoreResponse) Reset() {
 	*x = ResizeSemaphoreResponse{}
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6802,7 +6978,7 @@ func (x *ResizeSemaphoreResponse) String() string {
 func (*ResizeSemaphoreResponse) ProtoMessage() {}
 
 func (x *ResizeSemaphoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6815,7 +6991,7 @@ func (x *ResizeSemaphoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeSemaphoreResponse.ProtoReflect.Descriptor instead.
 func (*ResizeSemaphoreResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{56}
+	return file_conch_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ResizeSemaphoreResponse) GetRevision() uint64 {
@@ -6855,7 +7031,7 @@ type LockHandle struct {
 
 func (x *LockHandle) Reset() {
 	*x = LockHandle{}
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6867,7 +7043,7 @@ func (x *LockHandle) String() string {
 func (*LockHandle) ProtoMessage() {}
 
 func (x *LockHandle) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6880,7 +7056,7 @@ func (x *LockHandle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandle.ProtoReflect.Descriptor instead.
 func (*LockHandle) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{57}
+	return file_conch_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LockHandle) GetName() string {
@@ -6924,7 +7100,7 @@ type RenewHandleRequest struct {
 
 func (x *RenewHandleRequest) Reset() {
 	*x = RenewHandleRequest{}
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6936,7 +7112,7 @@ func (x *RenewHandleRequest) String() string {
 func (*RenewHandleRequest) ProtoMessage() {}
 
 func (x *RenewHandleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6949,7 +7125,7 @@ func (x *RenewHandleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHandleRequest.ProtoReflect.Descriptor instead.
 func (*RenewHandleRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{58}
+	return file_conch_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RenewHandleRequest) GetCell() string {
@@ -6984,7 +7160,7 @@ type RenewHandleResponse struct {
 
 func (x *RenewHandleResponse) Reset() {
 	*x = RenewHandleResponse{}
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6996,7 +7172,7 @@ func (x *RenewHandleResponse) String() string {
 func (*RenewHandleResponse) ProtoMessage() {}
 
 func (x *RenewHandleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7009,7 +7185,7 @@ func (x *RenewHandleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHandleResponse.ProtoReflect.Descriptor instead.
 func (*RenewHandleResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{59}
+	return file_conch_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RenewHandleResponse) GetRevision() uint64 {
@@ -7045,7 +7221,7 @@ type ReleaseHandleRequest struct {
 
 func (x *ReleaseHandleRequest) Reset() {
 	*x = ReleaseHandleRequest{}
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7233,7 @@ func (x *ReleaseHandleRequest) String() string {
 func (*ReleaseHandleRequest) ProtoMessage() {}
 
 func (x *ReleaseHandleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7246,7 @@ func (x *ReleaseHandleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHandleRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseHandleRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{60}
+	return file_conch_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReleaseHandleRequest) GetCell() string {
@@ -7097,7 +7273,7 @@ type ReleaseHandleResponse struct {
 
 func (x *ReleaseHandleResponse) Reset() {
 	*x = ReleaseHandleResponse{}
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7109,7 +7285,7 @@ func (x *ReleaseHandleResponse) String() string {
 func (*ReleaseHandleResponse) ProtoMessage() {}
 
 func (x *ReleaseHandleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7122,7 +7298,7 @@ func (x *ReleaseHandleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHandleResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseHandleResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{61}
+	return file_conch_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReleaseHandleResponse) GetRevision() uint64 {
@@ -7165,7 +7341,7 @@ type CampaignRequest struct {
 
 func (x *CampaignRequest) Reset() {
 	*x = CampaignRequest{}
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7177,7 +7353,7 @@ func (x *CampaignRequest) String() string {
 func (*CampaignRequest) ProtoMessage() {}
 
 func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7190,7 +7366,7 @@ func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignRequest.ProtoReflect.Descriptor instead.
 func (*CampaignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{62}
+	return file_conch_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CampaignRequest) GetCell() string {
@@ -7326,7 +7502,7 @@ type CampaignResponse struct {
 
 func (x *CampaignResponse) Reset() {
 	*x = CampaignResponse{}
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7338,7 +7514,7 @@ func (x *CampaignResponse) String() string {
 func (*CampaignResponse) ProtoMessage() {}
 
 func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7351,7 +7527,7 @@ func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignResponse.ProtoReflect.Descriptor instead.
 func (*CampaignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{63}
+	return file_conch_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CampaignResponse) GetSession() uint64 {
@@ -7474,7 +7650,7 @@ type ProclaimRequest struct {
 
 func (x *ProclaimRequest) Reset() {
 	*x = ProclaimRequest{}
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7486,7 +7662,7 @@ func (x *ProclaimRequest) String() string {
 func (*ProclaimRequest) ProtoMessage() {}
 
 func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7499,7 +7675,7 @@ func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{64}
+	return file_conch_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ProclaimRequest) GetCell() string {
@@ -7567,7 +7743,7 @@ type ProclaimResponse struct {
 
 func (x *ProclaimResponse) Reset() {
 	*x = ProclaimResponse{}
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7579,7 +7755,7 @@ func (x *ProclaimResponse) String() string {
 func (*ProclaimResponse) ProtoMessage() {}
 
 func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7592,7 +7768,7 @@ func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimResponse.ProtoReflect.Descriptor instead.
 func (*ProclaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{65}
+	return file_conch_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ProclaimResponse) GetRevision() uint64 {
@@ -7612,15 +7788,16 @@ type ResignRequest struct {
 	Token         uint64                 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
 	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`          // the operator's reason, or "failed: CAUSE" from a leader whose work failed; at most 256 bytes
 	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`                  // the operator's name, as reported by the client; at most 128 bytes
-	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`           // as in ReleaseRequest; takes effect only if a candidate is waiting
+	Ended         bool                   `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`           // as in ReleaseRequest
 	Unhealthy     bool                   `protobuf:"varint,166,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"` // the leader resigns because it has failed its health check
+	Force         bool                   `protobuf:"varint,180,opt,name=force,proto3" json:"force,omitempty"`         // only without a session: as force_token in BreakLockRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7809,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7822,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{66}
+	return file_conch_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ResignRequest) GetCell() string {
@@ -7718,17 +7895,25 @@ func (x *ResignRequest) GetUnhealthy() bool {
 	return false
 }
 
+func (x *ResignRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 type ResignResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Revision       uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	SessionHasKeys bool                   `protobuf:"varint,136,opt,name=session_has_keys,json=sessionHasKeys,proto3" json:"session_has_keys,omitempty"` // as in ReleaseResponse
+	Stopping       *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"`                                      // for an operator: the former leader, if it keeps its place
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResignResponse) Reset() {
 	*x = ResignResponse{}
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7740,7 +7925,7 @@ func (x *ResignResponse) String() string {
 func (*ResignResponse) ProtoMessage() {}
 
 func (x *ResignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7753,7 +7938,7 @@ func (x *ResignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignResponse.ProtoReflect.Descriptor instead.
 func (*ResignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{67}
+	return file_conch_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ResignResponse) GetRevision() uint64 {
@@ -7768,6 +7953,13 @@ func (x *ResignResponse) GetSessionHasKeys() bool {
 		return x.SessionHasKeys
 	}
 	return false
+}
+
+func (x *ResignResponse) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
 }
 
 type TransferRequest struct {
@@ -7787,7 +7979,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7799,7 +7991,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7812,7 +8004,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{68}
+	return file_conch_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TransferRequest) GetCell() string {
@@ -7880,15 +8072,16 @@ func (x *TransferRequest) GetBy() string {
 
 type TransferResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // revision at which the old term ends and, without a lock delay, the new term starts
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`       // the new leader's token; 0 if the old leader's lock delay must pass first
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`  // revision at which the old term ends and, if token is set, the new term starts
+	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`        // the new leader's token; 0 if the old leader keeps its place
+	Stopping      *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"` // the old leader, if it keeps its place
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7900,7 +8093,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7913,7 +8106,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{69}
+	return file_conch_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TransferResponse) GetRevision() uint64 {
@@ -7928,6 +8121,13 @@ func (x *TransferResponse) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *TransferResponse) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
 }
 
 type Candidate struct {
@@ -7949,7 +8149,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8161,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8174,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{70}
+	return file_conch_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Candidate) GetSession() uint64 {
@@ -8073,7 +8273,7 @@ type Leader struct {
 
 func (x *Leader) Reset() {
 	*x = Leader{}
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8285,7 @@ func (x *Leader) String() string {
 func (*Leader) ProtoMessage() {}
 
 func (x *Leader) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8298,7 @@ func (x *Leader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leader.ProtoReflect.Descriptor instead.
 func (*Leader) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{71}
+	return file_conch_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Leader) GetSession() uint64 {
@@ -8192,14 +8392,15 @@ type ElectionInfo struct {
 	CreateRevision uint64                 `protobuf:"varint,10,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"` // revision of the first leader; if it changes, the record was compacted and terms restarted at 1
 	AgingMs        uint64                 `protobuf:"varint,11,opt,name=aging_ms,json=agingMs,proto3" json:"aging_ms,omitempty"`                      // wait time per extra priority point; 0 if there is no leader
 	PreemptMs      uint64                 `protobuf:"varint,12,opt,name=preempt_ms,json=preemptMs,proto3" json:"preempt_ms,omitempty"`                // time until the leader is due to be preempted; 0 if no candidate is waiting to preempt; not set in watch events
-	DelayedMs      uint64                 `protobuf:"varint,13,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"`                // remaining lock delay of the previous leader
+	DelayedMs      uint64                 `protobuf:"varint,13,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"`                // remaining time during which no candidate is elected
+	Stopping       *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"`                                   // the former leader, if it keeps its place; not set in watch events
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ElectionInfo) Reset() {
 	*x = ElectionInfo{}
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8211,7 +8412,7 @@ func (x *ElectionInfo) String() string {
 func (*ElectionInfo) ProtoMessage() {}
 
 func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8224,7 +8425,7 @@ func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionInfo.ProtoReflect.Descriptor instead.
 func (*ElectionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{72}
+	return file_conch_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ElectionInfo) GetName() string {
@@ -8318,6 +8519,13 @@ func (x *ElectionInfo) GetDelayedMs() uint64 {
 	return 0
 }
 
+func (x *ElectionInfo) GetStopping() *StoppingHolder {
+	if x != nil {
+		return x.Stopping
+	}
+	return nil
+}
+
 type ListElectionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -8330,7 +8538,7 @@ type ListElectionsRequest struct {
 
 func (x *ListElectionsRequest) Reset() {
 	*x = ListElectionsRequest{}
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8342,7 +8550,7 @@ func (x *ListElectionsRequest) String() string {
 func (*ListElectionsRequest) ProtoMessage() {}
 
 func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8355,7 +8563,7 @@ func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListElectionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{73}
+	return file_conch_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListElectionsRequest) GetCell() string {
@@ -8397,7 +8605,7 @@ type ListElectionsResponse struct {
 
 func (x *ListElectionsResponse) Reset() {
 	*x = ListElectionsResponse{}
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8409,7 +8617,7 @@ func (x *ListElectionsResponse) String() string {
 func (*ListElectionsResponse) ProtoMessage() {}
 
 func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8422,7 +8630,7 @@ func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListElectionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{74}
+	return file_conch_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListElectionsResponse) GetElections() []*ElectionInfo {
@@ -8456,7 +8664,7 @@ type ShowElectionRequest struct {
 
 func (x *ShowElectionRequest) Reset() {
 	*x = ShowElectionRequest{}
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8468,7 +8676,7 @@ func (x *ShowElectionRequest) String() string {
 func (*ShowElectionRequest) ProtoMessage() {}
 
 func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8481,7 +8689,7 @@ func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionRequest.ProtoReflect.Descriptor instead.
 func (*ShowElectionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{75}
+	return file_conch_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ShowElectionRequest) GetCell() string {
@@ -8508,7 +8716,7 @@ type ShowElectionResponse struct {
 
 func (x *ShowElectionResponse) Reset() {
 	*x = ShowElectionResponse{}
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8520,7 +8728,7 @@ func (x *ShowElectionResponse) String() string {
 func (*ShowElectionResponse) ProtoMessage() {}
 
 func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8533,7 +8741,7 @@ func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionResponse.ProtoReflect.Descriptor instead.
 func (*ShowElectionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{76}
+	return file_conch_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ShowElectionResponse) GetElection() *ElectionInfo {
@@ -8563,7 +8771,7 @@ type ElectionHistoryRequest struct {
 
 func (x *ElectionHistoryRequest) Reset() {
 	*x = ElectionHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8783,7 @@ func (x *ElectionHistoryRequest) String() string {
 func (*ElectionHistoryRequest) ProtoMessage() {}
 
 func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8796,7 @@ func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{77}
+	return file_conch_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ElectionHistoryRequest) GetCell() string {
@@ -8643,7 +8851,7 @@ type LeaderTenure struct {
 
 func (x *LeaderTenure) Reset() {
 	*x = LeaderTenure{}
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8655,7 +8863,7 @@ func (x *LeaderTenure) String() string {
 func (*LeaderTenure) ProtoMessage() {}
 
 func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8668,7 +8876,7 @@ func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTenure.ProtoReflect.Descriptor instead.
 func (*LeaderTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{78}
+	return file_conch_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaderTenure) GetName() string {
@@ -8796,7 +9004,7 @@ type ElectionHistoryResponse struct {
 
 func (x *ElectionHistoryResponse) Reset() {
 	*x = ElectionHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +9016,7 @@ func (x *ElectionHistoryResponse) String() string {
 func (*ElectionHistoryResponse) ProtoMessage() {}
 
 func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +9029,7 @@ func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{79}
+	return file_conch_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ElectionHistoryResponse) GetTenures() []*LeaderTenure {
@@ -8873,7 +9081,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8885,7 +9093,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8898,7 +9106,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{80}
+	return file_conch_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -8969,7 +9177,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8981,7 +9189,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8994,7 +9202,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{81}
+	return file_conch_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RangeRequest) GetCell() string {
@@ -9129,7 +9337,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +9349,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +9362,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{82}
+	return file_conch_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RangeResponse) GetKvs() []*KeyValue {
@@ -9204,7 +9412,7 @@ type CellClock struct {
 
 func (x *CellClock) Reset() {
 	*x = CellClock{}
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9216,7 +9424,7 @@ func (x *CellClock) String() string {
 func (*CellClock) ProtoMessage() {}
 
 func (x *CellClock) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9229,7 +9437,7 @@ func (x *CellClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellClock.ProtoReflect.Descriptor instead.
 func (*CellClock) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{83}
+	return file_conch_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CellClock) GetUnixMs() int64 {
@@ -9266,7 +9474,7 @@ type PutOp struct {
 
 func (x *PutOp) Reset() {
 	*x = PutOp{}
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9278,7 +9486,7 @@ func (x *PutOp) String() string {
 func (*PutOp) ProtoMessage() {}
 
 func (x *PutOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9291,7 +9499,7 @@ func (x *PutOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutOp.ProtoReflect.Descriptor instead.
 func (*PutOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{84}
+	return file_conch_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PutOp) GetKey() []byte {
@@ -9361,7 +9569,7 @@ type DeleteOp struct {
 
 func (x *DeleteOp) Reset() {
 	*x = DeleteOp{}
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9373,7 +9581,7 @@ func (x *DeleteOp) String() string {
 func (*DeleteOp) ProtoMessage() {}
 
 func (x *DeleteOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9386,7 +9594,7 @@ func (x *DeleteOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOp.ProtoReflect.Descriptor instead.
 func (*DeleteOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{85}
+	return file_conch_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeleteOp) GetKey() []byte {
@@ -9424,7 +9632,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9436,7 +9644,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9449,7 +9657,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{86}
+	return file_conch_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Compare) GetTarget() Compare_Target {
@@ -9509,7 +9717,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9521,7 +9729,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9534,7 +9742,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{87}
+	return file_conch_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Op) GetOp() isOp_Op {
@@ -9643,7 +9851,7 @@ type TxnRequest struct {
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9655,7 +9863,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9668,7 +9876,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{88}
+	return file_conch_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TxnRequest) GetCell() string {
@@ -9767,7 +9975,7 @@ type JobAudit struct {
 
 func (x *JobAudit) Reset() {
 	*x = JobAudit{}
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +9987,7 @@ func (x *JobAudit) String() string {
 func (*JobAudit) ProtoMessage() {}
 
 func (x *JobAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +10000,7 @@ func (x *JobAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAudit.ProtoReflect.Descriptor instead.
 func (*JobAudit) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{89}
+	return file_conch_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *JobAudit) GetAction() string {
@@ -9829,7 +10037,7 @@ type SessionRenewal struct {
 
 func (x *SessionRenewal) Reset() {
 	*x = SessionRenewal{}
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9841,7 +10049,7 @@ func (x *SessionRenewal) String() string {
 func (*SessionRenewal) ProtoMessage() {}
 
 func (x *SessionRenewal) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9854,7 +10062,7 @@ func (x *SessionRenewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRenewal.ProtoReflect.Descriptor instead.
 func (*SessionRenewal) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{90}
+	return file_conch_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SessionRenewal) GetSession() uint64 {
@@ -9893,7 +10101,7 @@ type TxnUnlock struct {
 
 func (x *TxnUnlock) Reset() {
 	*x = TxnUnlock{}
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9905,7 +10113,7 @@ func (x *TxnUnlock) String() string {
 func (*TxnUnlock) ProtoMessage() {}
 
 func (x *TxnUnlock) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9918,7 +10126,7 @@ func (x *TxnUnlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnUnlock.ProtoReflect.Descriptor instead.
 func (*TxnUnlock) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{91}
+	return file_conch_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TxnUnlock) GetName() []byte {
@@ -9959,7 +10167,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9971,7 +10179,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9984,7 +10192,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{92}
+	return file_conch_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PutResult) GetPrev() *KeyValue {
@@ -10011,7 +10219,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10023,7 +10231,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10036,7 +10244,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{93}
+	return file_conch_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -10068,7 +10276,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10080,7 +10288,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10093,7 +10301,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{94}
+	return file_conch_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *OpResult) GetResult() isOpResult_Result {
@@ -10178,7 +10386,7 @@ type TxnResponse struct {
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10190,7 +10398,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10203,7 +10411,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{95}
+	return file_conch_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TxnResponse) GetSucceeded() bool {
@@ -10237,7 +10445,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10249,7 +10457,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10262,7 +10470,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{96}
+	return file_conch_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CompactRequest) GetCell() string {
@@ -10288,7 +10496,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10300,7 +10508,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10313,7 +10521,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{97}
+	return file_conch_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CompactResponse) GetRevision() uint64 {
@@ -10346,7 +10554,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10358,7 +10566,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10371,7 +10579,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{98}
+	return file_conch_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WatchRequest) GetCell() string {
@@ -10460,7 +10668,7 @@ type CancelWatchRequest struct {
 
 func (x *CancelWatchRequest) Reset() {
 	*x = CancelWatchRequest{}
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10472,7 +10680,7 @@ func (x *CancelWatchRequest) String() string {
 func (*CancelWatchRequest) ProtoMessage() {}
 
 func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10485,7 +10693,7 @@ func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelWatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{99}
+	return file_conch_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CancelWatchRequest) GetWatch() uint64 {
@@ -10509,7 +10717,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10521,7 +10729,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10534,7 +10742,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{100}
+	return file_conch_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *WatchEvent) GetDeleted() bool {
@@ -10576,7 +10784,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10588,7 +10796,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10601,7 +10809,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{101}
+	return file_conch_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *WatchResponse) GetEvents() []*WatchEvent {
@@ -10653,7 +10861,7 @@ type PlanRunRequest struct {
 
 func (x *PlanRunRequest) Reset() {
 	*x = PlanRunRequest{}
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10665,7 +10873,7 @@ func (x *PlanRunRequest) String() string {
 func (*PlanRunRequest) ProtoMessage() {}
 
 func (x *PlanRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10678,7 +10886,7 @@ func (x *PlanRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRunRequest.ProtoReflect.Descriptor instead.
 func (*PlanRunRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{102}
+	return file_conch_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PlanRunRequest) GetCell() string {
@@ -10821,7 +11029,7 @@ type PlanRunResponse struct {
 
 func (x *PlanRunResponse) Reset() {
 	*x = PlanRunResponse{}
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10833,7 +11041,7 @@ func (x *PlanRunResponse) String() string {
 func (*PlanRunResponse) ProtoMessage() {}
 
 func (x *PlanRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10846,7 +11054,7 @@ func (x *PlanRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRunResponse.ProtoReflect.Descriptor instead.
 func (*PlanRunResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{103}
+	return file_conch_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PlanRunResponse) GetAction() PlanRunResponse_Action {
@@ -10930,7 +11138,7 @@ type JobRun struct {
 
 func (x *JobRun) Reset() {
 	*x = JobRun{}
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10942,7 +11150,7 @@ func (x *JobRun) String() string {
 func (*JobRun) ProtoMessage() {}
 
 func (x *JobRun) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10955,7 +11163,7 @@ func (x *JobRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
 func (*JobRun) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{104}
+	return file_conch_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *JobRun) GetBeginUnixMs() int64 {
@@ -11034,7 +11242,7 @@ type JobPause struct {
 
 func (x *JobPause) Reset() {
 	*x = JobPause{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11046,7 +11254,7 @@ func (x *JobPause) String() string {
 func (*JobPause) ProtoMessage() {}
 
 func (x *JobPause) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11059,7 +11267,7 @@ func (x *JobPause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPause.ProtoReflect.Descriptor instead.
 func (*JobPause) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *JobPause) GetSinceUnixMs() int64 {
@@ -11100,7 +11308,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11112,7 +11320,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11125,7 +11333,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *StatusRequest) GetCell() string {
@@ -11165,7 +11373,7 @@ type Look struct {
 
 func (x *Look) Reset() {
 	*x = Look{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11177,7 +11385,7 @@ func (x *Look) String() string {
 func (*Look) ProtoMessage() {}
 
 func (x *Look) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11190,7 +11398,7 @@ func (x *Look) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Look.ProtoReflect.Descriptor instead.
 func (*Look) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Look) GetWhat() string {
@@ -11313,7 +11521,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11325,7 +11533,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11338,7 +11546,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -11548,7 +11756,7 @@ type CriticalZone struct {
 
 func (x *CriticalZone) Reset() {
 	*x = CriticalZone{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11560,7 +11768,7 @@ func (x *CriticalZone) String() string {
 func (*CriticalZone) ProtoMessage() {}
 
 func (x *CriticalZone) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11573,7 +11781,7 @@ func (x *CriticalZone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CriticalZone.ProtoReflect.Descriptor instead.
 func (*CriticalZone) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CriticalZone) GetZone() string {
@@ -11612,7 +11820,7 @@ type PlainText struct {
 
 func (x *PlainText) Reset() {
 	*x = PlainText{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11624,7 +11832,7 @@ func (x *PlainText) String() string {
 func (*PlainText) ProtoMessage() {}
 
 func (x *PlainText) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11637,7 +11845,7 @@ func (x *PlainText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainText.ProtoReflect.Descriptor instead.
 func (*PlainText) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PlainText) GetAcceptsClients() bool {
@@ -11708,7 +11916,7 @@ type NodeDamage struct {
 
 func (x *NodeDamage) Reset() {
 	*x = NodeDamage{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11720,7 +11928,7 @@ func (x *NodeDamage) String() string {
 func (*NodeDamage) ProtoMessage() {}
 
 func (x *NodeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11733,7 +11941,7 @@ func (x *NodeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDamage.ProtoReflect.Descriptor instead.
 func (*NodeDamage) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *NodeDamage) GetKind() string {
@@ -11819,7 +12027,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11831,7 +12039,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11844,7 +12052,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -12138,7 +12346,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12150,7 +12358,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12163,7 +12371,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -12230,7 +12438,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12242,7 +12450,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12255,7 +12463,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -12309,7 +12517,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12321,7 +12529,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12334,7 +12542,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -12358,7 +12566,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12370,7 +12578,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12383,7 +12591,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *NodeHash) GetName() string {
@@ -12438,7 +12646,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12450,7 +12658,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12463,7 +12671,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -12490,7 +12698,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12502,7 +12710,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12515,7 +12723,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -12541,7 +12749,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12553,7 +12761,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12566,7 +12774,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -12590,7 +12798,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12602,7 +12810,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12615,7 +12823,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -12670,7 +12878,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12682,7 +12890,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12695,7 +12903,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -12724,7 +12932,7 @@ type ListCellsRequest struct {
 
 func (x *ListCellsRequest) Reset() {
 	*x = ListCellsRequest{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12736,7 +12944,7 @@ func (x *ListCellsRequest) String() string {
 func (*ListCellsRequest) ProtoMessage() {}
 
 func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12749,7 +12957,7 @@ func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
 func (*ListCellsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListCellsRequest) GetCell() string {
@@ -12776,7 +12984,7 @@ type ListCellsResponse struct {
 
 func (x *ListCellsResponse) Reset() {
 	*x = ListCellsResponse{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12788,7 +12996,7 @@ func (x *ListCellsResponse) String() string {
 func (*ListCellsResponse) ProtoMessage() {}
 
 func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12801,7 +13009,7 @@ func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
 func (*ListCellsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ListCellsResponse) GetCells() []*CellInfo {
@@ -12846,7 +13054,7 @@ type CellInfo struct {
 
 func (x *CellInfo) Reset() {
 	*x = CellInfo{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12858,7 +13066,7 @@ func (x *CellInfo) String() string {
 func (*CellInfo) ProtoMessage() {}
 
 func (x *CellInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12871,7 +13079,7 @@ func (x *CellInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
 func (*CellInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CellInfo) GetName() string {
@@ -13034,7 +13242,7 @@ type CellReplica struct {
 
 func (x *CellReplica) Reset() {
 	*x = CellReplica{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13046,7 +13254,7 @@ func (x *CellReplica) String() string {
 func (*CellReplica) ProtoMessage() {}
 
 func (x *CellReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13059,7 +13267,7 @@ func (x *CellReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
 func (*CellReplica) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CellReplica) GetNode() string {
@@ -13203,7 +13411,7 @@ type WriteProof struct {
 
 func (x *WriteProof) Reset() {
 	*x = WriteProof{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13215,7 +13423,7 @@ func (x *WriteProof) String() string {
 func (*WriteProof) ProtoMessage() {}
 
 func (x *WriteProof) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13228,7 +13436,7 @@ func (x *WriteProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteProof.ProtoReflect.Descriptor instead.
 func (*WriteProof) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WriteProof) GetSyncedAgeMs() uint64 {
@@ -13283,7 +13491,7 @@ type PeerContact struct {
 
 func (x *PeerContact) Reset() {
 	*x = PeerContact{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13295,7 +13503,7 @@ func (x *PeerContact) String() string {
 func (*PeerContact) ProtoMessage() {}
 
 func (x *PeerContact) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13308,7 +13516,7 @@ func (x *PeerContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerContact.ProtoReflect.Descriptor instead.
 func (*PeerContact) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PeerContact) GetNode() string {
@@ -13349,7 +13557,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13361,7 +13569,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13374,7 +13582,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -13482,7 +13690,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13494,7 +13702,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13507,7 +13715,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -13548,7 +13756,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13560,7 +13768,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13573,7 +13781,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -13599,7 +13807,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13611,7 +13819,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13624,7 +13832,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -13649,7 +13857,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13661,7 +13869,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13674,7 +13882,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -13733,7 +13941,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13745,7 +13953,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13758,7 +13966,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -13803,7 +14011,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13815,7 +14023,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13828,7 +14036,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RightsRole) GetName() string {
@@ -13866,7 +14074,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13878,7 +14086,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13891,7 +14099,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -13933,7 +14141,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13945,7 +14153,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13958,7 +14166,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -14003,7 +14211,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14015,7 +14223,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14028,7 +14236,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -14110,7 +14318,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14122,7 +14330,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14135,7 +14343,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -14197,7 +14405,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14209,7 +14417,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14222,7 +14430,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -14294,7 +14502,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14306,7 +14514,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14319,7 +14527,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -14348,7 +14556,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14360,7 +14568,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14373,7 +14581,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -14405,7 +14613,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14417,7 +14625,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14430,7 +14638,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -14491,7 +14699,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14503,7 +14711,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14516,7 +14724,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -14568,7 +14776,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14580,7 +14788,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14593,7 +14801,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -14771,7 +14979,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14783,7 +14991,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14796,7 +15004,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -14845,7 +15053,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14857,7 +15065,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14870,7 +15078,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -14906,7 +15114,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14918,7 +15126,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14931,7 +15139,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -14958,7 +15166,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14970,7 +15178,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14983,7 +15191,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -15009,7 +15217,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15021,7 +15229,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15034,7 +15242,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -15057,7 +15265,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15069,7 +15277,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15082,7 +15290,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{150}
+	return file_conch_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -15117,7 +15325,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15129,7 +15337,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15142,7 +15350,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{151}
+	return file_conch_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -15168,7 +15376,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15180,7 +15388,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15193,7 +15401,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{152}
+	return file_conch_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -15218,7 +15426,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15230,7 +15438,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15243,7 +15451,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{153}
+	return file_conch_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -15299,7 +15507,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15311,7 +15519,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15324,7 +15532,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{154}
+	return file_conch_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -15369,7 +15577,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15381,7 +15589,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15394,7 +15602,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{155}
+	return file_conch_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -15479,7 +15687,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15491,7 +15699,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15504,7 +15712,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{156}
+	return file_conch_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -15638,7 +15846,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[157]
+	mi := &file_conch_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15650,7 +15858,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[157]
+	mi := &file_conch_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15663,7 +15871,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{157}
+	return file_conch_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -15698,7 +15906,7 @@ var File_conch_proto protoreflect.FileDescriptor
 
 const file_conch_proto_rawDesc = "" +
 	"\n" +
-	"\vconch.proto\x12\bconch.v1\"\x87\x05\n" +
+	"\vconch.proto\x12\bconch.v1\"\xbe\x05\n" +
 	"\x05Error\x12\"\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0e.conch.v1.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -15716,8 +15924,25 @@ const file_conch_proto_rawDesc = "" +
 	"\x06circle\x18\r \x03(\v2\x14.conch.v1.CircleStepR\x06circle\x12#\n" +
 	"\rcircle_length\x18\x0e \x01(\rR\fcircleLength\x12\x1c\n" +
 	"\tendpoints\x18\x0f \x03(\tR\tendpoints\x12*\n" +
-	"\x11holder_expires_ms\x18\x10 \x01(\x04R\x0fholderExpiresMs\x1a?\n" +
+	"\x11holder_expires_ms\x18\x10 \x01(\x04R\x0fholderExpiresMs\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\x1a?\n" +
 	"\x11HolderLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8f\x03\n" +
+	"\x0eStoppingHolder\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\x12<\n" +
+	"\x06labels\x18\x03 \x03(\v2$.conch.v1.StoppingHolder.LabelsEntryR\x06labels\x12\x1a\n" +
+	"\bidentity\x18\x04 \x01(\tR\bidentity\x12\x18\n" +
+	"\apermits\x18\x05 \x01(\rR\apermits\x12\"\n" +
+	"\x04mode\x18\x06 \x01(\x0e2\x0e.conch.v1.ModeR\x04mode\x12!\n" +
+	"\fremaining_ms\x18\a \x01(\x04R\vremainingMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\b \x01(\x04R\n" +
+	"deadlineMs\x12\"\n" +
+	"\rlast_heard_ms\x18\t \x01(\x04R\vlastHeardMs\x12\x12\n" +
+	"\x04name\x18\n" +
+	" \x01(\tR\x04name\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
 	"\n" +
@@ -15909,10 +16134,11 @@ const file_conch_proto_rawDesc = "" +
 	"\tKeepAlive\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x15\n" +
-	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"T\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"i\n" +
 	"\x11KeepAliveResponse\x12)\n" +
 	"\x05alive\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\x05alive\x12\x14\n" +
-	"\x05ended\x18\x02 \x03(\x04R\x05ended\"h\n" +
+	"\x05ended\x18\x02 \x03(\x04R\x05ended\x12\x13\n" +
+	"\x04lost\x18\xb4\x01 \x03(\x04R\x04lost\"h\n" +
 	"\x05Alive\x12/\n" +
 	"\bsessions\x18\x01 \x03(\v2\x13.conch.v1.KeepAliveR\bsessions\x12.\n" +
 	"\x13reconnect_spread_ms\x18` \x01(\rR\x11reconnectSpreadMs\"\\\n" +
@@ -15921,14 +16147,16 @@ const file_conch_proto_rawDesc = "" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x17\n" +
 	"\x06reason\x18\xb4\x01 \x01(\tR\x06reason\"2\n" +
 	"\x14CloseSessionResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"i\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\x80\x01\n" +
 	"\x11EndSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x0e\n" +
-	"\x02by\x18\x04 \x01(\tR\x02by\"0\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x15\n" +
+	"\x05force\x18\xb4\x01 \x01(\bR\x05force\"g\n" +
 	"\x12EndSessionResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"Z\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"Z\n" +
 	"\x14AttachSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x14\n" +
@@ -16119,7 +16347,7 @@ const file_conch_proto_rawDesc = "" +
 	"\bidentity\x18\t \x01(\tR\bidentity\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x03\n" +
 	"\bLockInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x0e.conch.v1.ModeR\x04mode\x12\x14\n" +
@@ -16133,7 +16361,8 @@ const file_conch_proto_rawDesc = "" +
 	"\fwaiter_count\x18\t \x01(\rR\vwaiterCount\x12)\n" +
 	"\x04last\x18\n" +
 	" \x01(\v2\x15.conch.v1.PredecessorR\x04last\x12+\n" +
-	"\x05ended\x18\v \x03(\v2\x15.conch.v1.PredecessorR\x05ended\"j\n" +
+	"\x05ended\x18\v \x03(\v2\x15.conch.v1.PredecessorR\x05ended\x125\n" +
+	"\bstopping\x18\xb4\x01 \x03(\v2\x18.conch.v1.StoppingHolderR\bstopping\"j\n" +
 	"\x10ListLocksRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -16194,9 +16423,10 @@ const file_conch_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x1f\n" +
 	"\vforce_token\x18\x06 \x01(\x04R\n" +
-	"forceToken\"/\n" +
+	"forceToken\"f\n" +
 	"\x11BreakLockResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"Q\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"Q\n" +
 	"\x11CheckTokenRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -16284,7 +16514,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x05value\x18\a \x01(\fR\x05value\x12\x12\n" +
 	"\x04lock\x18\b \x01(\bR\x04lock\".\n" +
 	"\x10ProclaimResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xf6\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\x8d\x02\n" +
 	"\rResignRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -16295,10 +16525,12 @@ const file_conch_proto_rawDesc = "" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\b \x01(\tR\x02by\x12\x14\n" +
 	"\x05ended\x18\t \x01(\bR\x05ended\x12\x1d\n" +
-	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\"W\n" +
+	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\x12\x15\n" +
+	"\x05force\x18\xb4\x01 \x01(\bR\x05force\"\x8e\x01\n" +
 	"\x0eResignResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12)\n" +
-	"\x10session_has_keys\x18\x88\x01 \x01(\bR\x0esessionHasKeys\"\xd3\x01\n" +
+	"\x10session_has_keys\x18\x88\x01 \x01(\bR\x0esessionHasKeys\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xd3\x01\n" +
 	"\x0fTransferRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +
@@ -16308,10 +16540,11 @@ const file_conch_proto_rawDesc = "" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x0e\n" +
 	"\x02to\x18\a \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x0e\n" +
-	"\x02by\x18\t \x01(\tR\x02by\"D\n" +
+	"\x02by\x18\t \x01(\tR\x02by\"{\n" +
 	"\x10TransferResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x04R\x05token\"\x9c\x03\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\x9c\x03\n" +
 	"\tCandidate\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -16345,7 +16578,7 @@ const file_conch_proto_rawDesc = "" +
 	"\bidentity\x18\v \x01(\tR\bidentity\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xca\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x04\n" +
 	"\fElectionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
@@ -16364,7 +16597,8 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"preempt_ms\x18\f \x01(\x04R\tpreemptMs\x12\x1d\n" +
 	"\n" +
-	"delayed_ms\x18\r \x01(\x04R\tdelayedMs\"n\n" +
+	"delayed_ms\x18\r \x01(\x04R\tdelayedMs\x125\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"n\n" +
 	"\x14ListElectionsRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -17214,7 +17448,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 172)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 174)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -17231,503 +17465,514 @@ var file_conch_proto_goTypes = []any{
 	(Compare_Result)(0),             // 12: conch.v1.Compare.Result
 	(PlanRunResponse_Action)(0),     // 13: conch.v1.PlanRunResponse.Action
 	(*Error)(nil),                   // 14: conch.v1.Error
-	(*CircleStep)(nil),              // 15: conch.v1.CircleStep
-	(*ClientFrames)(nil),            // 16: conch.v1.ClientFrames
-	(*ServerFrames)(nil),            // 17: conch.v1.ServerFrames
-	(*Request)(nil),                 // 18: conch.v1.Request
-	(*Response)(nil),                // 19: conch.v1.Response
-	(*Hello)(nil),                   // 20: conch.v1.Hello
-	(*HelloResponse)(nil),           // 21: conch.v1.HelloResponse
-	(*AuthenticateRequest)(nil),     // 22: conch.v1.AuthenticateRequest
-	(*AuthenticateResponse)(nil),    // 23: conch.v1.AuthenticateResponse
-	(*LeaderHint)(nil),              // 24: conch.v1.LeaderHint
-	(*OpenSessionRequest)(nil),      // 25: conch.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),     // 26: conch.v1.OpenSessionResponse
-	(*KeepAliveRequest)(nil),        // 27: conch.v1.KeepAliveRequest
-	(*KeepAlive)(nil),               // 28: conch.v1.KeepAlive
-	(*KeepAliveResponse)(nil),       // 29: conch.v1.KeepAliveResponse
-	(*Alive)(nil),                   // 30: conch.v1.Alive
-	(*CloseSessionRequest)(nil),     // 31: conch.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),    // 32: conch.v1.CloseSessionResponse
-	(*EndSessionRequest)(nil),       // 33: conch.v1.EndSessionRequest
-	(*EndSessionResponse)(nil),      // 34: conch.v1.EndSessionResponse
-	(*AttachSessionRequest)(nil),    // 35: conch.v1.AttachSessionRequest
-	(*AttachSessionResponse)(nil),   // 36: conch.v1.AttachSessionResponse
-	(*SessionEnded)(nil),            // 37: conch.v1.SessionEnded
-	(*SessionInfo)(nil),             // 38: conch.v1.SessionInfo
-	(*ListSessionsRequest)(nil),     // 39: conch.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),    // 40: conch.v1.ListSessionsResponse
-	(*ShowSessionRequest)(nil),      // 41: conch.v1.ShowSessionRequest
-	(*ShowSessionResponse)(nil),     // 42: conch.v1.ShowSessionResponse
-	(*ClaimItem)(nil),               // 43: conch.v1.ClaimItem
-	(*AcquireRequest)(nil),          // 44: conch.v1.AcquireRequest
-	(*Predecessor)(nil),             // 45: conch.v1.Predecessor
-	(*AcquireResponse)(nil),         // 46: conch.v1.AcquireResponse
-	(*ClaimEvent)(nil),              // 47: conch.v1.ClaimEvent
-	(*WatchContentionRequest)(nil),  // 48: conch.v1.WatchContentionRequest
-	(*Contention)(nil),              // 49: conch.v1.Contention
-	(*ReleaseRequest)(nil),          // 50: conch.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),         // 51: conch.v1.ReleaseResponse
-	(*CancelClaimRequest)(nil),      // 52: conch.v1.CancelClaimRequest
-	(*CancelClaimResponse)(nil),     // 53: conch.v1.CancelClaimResponse
-	(*LockHolder)(nil),              // 54: conch.v1.LockHolder
-	(*HolderWait)(nil),              // 55: conch.v1.HolderWait
-	(*LockWaiter)(nil),              // 56: conch.v1.LockWaiter
-	(*LockInfo)(nil),                // 57: conch.v1.LockInfo
-	(*ListLocksRequest)(nil),        // 58: conch.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),       // 59: conch.v1.ListLocksResponse
-	(*ShowLockRequest)(nil),         // 60: conch.v1.ShowLockRequest
-	(*ShowLockResponse)(nil),        // 61: conch.v1.ShowLockResponse
-	(*LockHistoryRequest)(nil),      // 62: conch.v1.LockHistoryRequest
-	(*LockTenure)(nil),              // 63: conch.v1.LockTenure
-	(*LockHistoryResponse)(nil),     // 64: conch.v1.LockHistoryResponse
-	(*BreakLockRequest)(nil),        // 65: conch.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),       // 66: conch.v1.BreakLockResponse
-	(*CheckTokenRequest)(nil),       // 67: conch.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),      // 68: conch.v1.CheckTokenResponse
-	(*ResizeSemaphoreRequest)(nil),  // 69: conch.v1.ResizeSemaphoreRequest
-	(*ResizeSemaphoreResponse)(nil), // 70: conch.v1.ResizeSemaphoreResponse
-	(*LockHandle)(nil),              // 71: conch.v1.LockHandle
-	(*RenewHandleRequest)(nil),      // 72: conch.v1.RenewHandleRequest
-	(*RenewHandleResponse)(nil),     // 73: conch.v1.RenewHandleResponse
-	(*ReleaseHandleRequest)(nil),    // 74: conch.v1.ReleaseHandleRequest
-	(*ReleaseHandleResponse)(nil),   // 75: conch.v1.ReleaseHandleResponse
-	(*CampaignRequest)(nil),         // 76: conch.v1.CampaignRequest
-	(*CampaignResponse)(nil),        // 77: conch.v1.CampaignResponse
-	(*ProclaimRequest)(nil),         // 78: conch.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),        // 79: conch.v1.ProclaimResponse
-	(*ResignRequest)(nil),           // 80: conch.v1.ResignRequest
-	(*ResignResponse)(nil),          // 81: conch.v1.ResignResponse
-	(*TransferRequest)(nil),         // 82: conch.v1.TransferRequest
-	(*TransferResponse)(nil),        // 83: conch.v1.TransferResponse
-	(*Candidate)(nil),               // 84: conch.v1.Candidate
-	(*Leader)(nil),                  // 85: conch.v1.Leader
-	(*ElectionInfo)(nil),            // 86: conch.v1.ElectionInfo
-	(*ListElectionsRequest)(nil),    // 87: conch.v1.ListElectionsRequest
-	(*ListElectionsResponse)(nil),   // 88: conch.v1.ListElectionsResponse
-	(*ShowElectionRequest)(nil),     // 89: conch.v1.ShowElectionRequest
-	(*ShowElectionResponse)(nil),    // 90: conch.v1.ShowElectionResponse
-	(*ElectionHistoryRequest)(nil),  // 91: conch.v1.ElectionHistoryRequest
-	(*LeaderTenure)(nil),            // 92: conch.v1.LeaderTenure
-	(*ElectionHistoryResponse)(nil), // 93: conch.v1.ElectionHistoryResponse
-	(*KeyValue)(nil),                // 94: conch.v1.KeyValue
-	(*RangeRequest)(nil),            // 95: conch.v1.RangeRequest
-	(*RangeResponse)(nil),           // 96: conch.v1.RangeResponse
-	(*CellClock)(nil),               // 97: conch.v1.CellClock
-	(*PutOp)(nil),                   // 98: conch.v1.PutOp
-	(*DeleteOp)(nil),                // 99: conch.v1.DeleteOp
-	(*Compare)(nil),                 // 100: conch.v1.Compare
-	(*Op)(nil),                      // 101: conch.v1.Op
-	(*TxnRequest)(nil),              // 102: conch.v1.TxnRequest
-	(*JobAudit)(nil),                // 103: conch.v1.JobAudit
-	(*SessionRenewal)(nil),          // 104: conch.v1.SessionRenewal
-	(*TxnUnlock)(nil),               // 105: conch.v1.TxnUnlock
-	(*PutResult)(nil),               // 106: conch.v1.PutResult
-	(*DeleteResult)(nil),            // 107: conch.v1.DeleteResult
-	(*OpResult)(nil),                // 108: conch.v1.OpResult
-	(*TxnResponse)(nil),             // 109: conch.v1.TxnResponse
-	(*CompactRequest)(nil),          // 110: conch.v1.CompactRequest
-	(*CompactResponse)(nil),         // 111: conch.v1.CompactResponse
-	(*WatchRequest)(nil),            // 112: conch.v1.WatchRequest
-	(*CancelWatchRequest)(nil),      // 113: conch.v1.CancelWatchRequest
-	(*WatchEvent)(nil),              // 114: conch.v1.WatchEvent
-	(*WatchResponse)(nil),           // 115: conch.v1.WatchResponse
-	(*PlanRunRequest)(nil),          // 116: conch.v1.PlanRunRequest
-	(*PlanRunResponse)(nil),         // 117: conch.v1.PlanRunResponse
-	(*JobRun)(nil),                  // 118: conch.v1.JobRun
-	(*JobPause)(nil),                // 119: conch.v1.JobPause
-	(*StatusRequest)(nil),           // 120: conch.v1.StatusRequest
-	(*Look)(nil),                    // 121: conch.v1.Look
-	(*NodeStatus)(nil),              // 122: conch.v1.NodeStatus
-	(*CriticalZone)(nil),            // 123: conch.v1.CriticalZone
-	(*PlainText)(nil),               // 124: conch.v1.PlainText
-	(*NodeDamage)(nil),              // 125: conch.v1.NodeDamage
-	(*StatusResponse)(nil),          // 126: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 127: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 128: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 129: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 130: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 131: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 132: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 133: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 134: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 135: conch.v1.ChangeMemberResponse
-	(*ListCellsRequest)(nil),        // 136: conch.v1.ListCellsRequest
-	(*ListCellsResponse)(nil),       // 137: conch.v1.ListCellsResponse
-	(*CellInfo)(nil),                // 138: conch.v1.CellInfo
-	(*CellReplica)(nil),             // 139: conch.v1.CellReplica
-	(*WriteProof)(nil),              // 140: conch.v1.WriteProof
-	(*PeerContact)(nil),             // 141: conch.v1.PeerContact
-	(*ChangeCellRequest)(nil),       // 142: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 143: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 144: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 145: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 146: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 147: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 148: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 149: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 150: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 151: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 152: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 153: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 154: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 155: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 156: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 157: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 158: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 159: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 160: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 161: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 162: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 163: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 164: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 165: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 166: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 167: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 168: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 169: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 170: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 171: conch.v1.AuditResponse
-	nil,                             // 172: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 173: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 174: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 175: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 176: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 177: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 178: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 179: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 180: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 181: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 182: conch.v1.Candidate.LabelsEntry
-	nil,                             // 183: conch.v1.Leader.LabelsEntry
-	nil,                             // 184: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 185: conch.v1.SessionRenewal.LabelsEntry
+	(*StoppingHolder)(nil),          // 15: conch.v1.StoppingHolder
+	(*CircleStep)(nil),              // 16: conch.v1.CircleStep
+	(*ClientFrames)(nil),            // 17: conch.v1.ClientFrames
+	(*ServerFrames)(nil),            // 18: conch.v1.ServerFrames
+	(*Request)(nil),                 // 19: conch.v1.Request
+	(*Response)(nil),                // 20: conch.v1.Response
+	(*Hello)(nil),                   // 21: conch.v1.Hello
+	(*HelloResponse)(nil),           // 22: conch.v1.HelloResponse
+	(*AuthenticateRequest)(nil),     // 23: conch.v1.AuthenticateRequest
+	(*AuthenticateResponse)(nil),    // 24: conch.v1.AuthenticateResponse
+	(*LeaderHint)(nil),              // 25: conch.v1.LeaderHint
+	(*OpenSessionRequest)(nil),      // 26: conch.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),     // 27: conch.v1.OpenSessionResponse
+	(*KeepAliveRequest)(nil),        // 28: conch.v1.KeepAliveRequest
+	(*KeepAlive)(nil),               // 29: conch.v1.KeepAlive
+	(*KeepAliveResponse)(nil),       // 30: conch.v1.KeepAliveResponse
+	(*Alive)(nil),                   // 31: conch.v1.Alive
+	(*CloseSessionRequest)(nil),     // 32: conch.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),    // 33: conch.v1.CloseSessionResponse
+	(*EndSessionRequest)(nil),       // 34: conch.v1.EndSessionRequest
+	(*EndSessionResponse)(nil),      // 35: conch.v1.EndSessionResponse
+	(*AttachSessionRequest)(nil),    // 36: conch.v1.AttachSessionRequest
+	(*AttachSessionResponse)(nil),   // 37: conch.v1.AttachSessionResponse
+	(*SessionEnded)(nil),            // 38: conch.v1.SessionEnded
+	(*SessionInfo)(nil),             // 39: conch.v1.SessionInfo
+	(*ListSessionsRequest)(nil),     // 40: conch.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),    // 41: conch.v1.ListSessionsResponse
+	(*ShowSessionRequest)(nil),      // 42: conch.v1.ShowSessionRequest
+	(*ShowSessionResponse)(nil),     // 43: conch.v1.ShowSessionResponse
+	(*ClaimItem)(nil),               // 44: conch.v1.ClaimItem
+	(*AcquireRequest)(nil),          // 45: conch.v1.AcquireRequest
+	(*Predecessor)(nil),             // 46: conch.v1.Predecessor
+	(*AcquireResponse)(nil),         // 47: conch.v1.AcquireResponse
+	(*ClaimEvent)(nil),              // 48: conch.v1.ClaimEvent
+	(*WatchContentionRequest)(nil),  // 49: conch.v1.WatchContentionRequest
+	(*Contention)(nil),              // 50: conch.v1.Contention
+	(*ReleaseRequest)(nil),          // 51: conch.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),         // 52: conch.v1.ReleaseResponse
+	(*CancelClaimRequest)(nil),      // 53: conch.v1.CancelClaimRequest
+	(*CancelClaimResponse)(nil),     // 54: conch.v1.CancelClaimResponse
+	(*LockHolder)(nil),              // 55: conch.v1.LockHolder
+	(*HolderWait)(nil),              // 56: conch.v1.HolderWait
+	(*LockWaiter)(nil),              // 57: conch.v1.LockWaiter
+	(*LockInfo)(nil),                // 58: conch.v1.LockInfo
+	(*ListLocksRequest)(nil),        // 59: conch.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),       // 60: conch.v1.ListLocksResponse
+	(*ShowLockRequest)(nil),         // 61: conch.v1.ShowLockRequest
+	(*ShowLockResponse)(nil),        // 62: conch.v1.ShowLockResponse
+	(*LockHistoryRequest)(nil),      // 63: conch.v1.LockHistoryRequest
+	(*LockTenure)(nil),              // 64: conch.v1.LockTenure
+	(*LockHistoryResponse)(nil),     // 65: conch.v1.LockHistoryResponse
+	(*BreakLockRequest)(nil),        // 66: conch.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),       // 67: conch.v1.BreakLockResponse
+	(*CheckTokenRequest)(nil),       // 68: conch.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),      // 69: conch.v1.CheckTokenResponse
+	(*ResizeSemaphoreRequest)(nil),  // 70: conch.v1.ResizeSemaphoreRequest
+	(*ResizeSemaphoreResponse)(nil), // 71: conch.v1.ResizeSemaphoreResponse
+	(*LockHandle)(nil),              // 72: conch.v1.LockHandle
+	(*RenewHandleRequest)(nil),      // 73: conch.v1.RenewHandleRequest
+	(*RenewHandleResponse)(nil),     // 74: conch.v1.RenewHandleResponse
+	(*ReleaseHandleRequest)(nil),    // 75: conch.v1.ReleaseHandleRequest
+	(*ReleaseHandleResponse)(nil),   // 76: conch.v1.ReleaseHandleResponse
+	(*CampaignRequest)(nil),         // 77: conch.v1.CampaignRequest
+	(*CampaignResponse)(nil),        // 78: conch.v1.CampaignResponse
+	(*ProclaimRequest)(nil),         // 79: conch.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),        // 80: conch.v1.ProclaimResponse
+	(*ResignRequest)(nil),           // 81: conch.v1.ResignRequest
+	(*ResignResponse)(nil),          // 82: conch.v1.ResignResponse
+	(*TransferRequest)(nil),         // 83: conch.v1.TransferRequest
+	(*TransferResponse)(nil),        // 84: conch.v1.TransferResponse
+	(*Candidate)(nil),               // 85: conch.v1.Candidate
+	(*Leader)(nil),                  // 86: conch.v1.Leader
+	(*ElectionInfo)(nil),            // 87: conch.v1.ElectionInfo
+	(*ListElectionsRequest)(nil),    // 88: conch.v1.ListElectionsRequest
+	(*ListElectionsResponse)(nil),   // 89: conch.v1.ListElectionsResponse
+	(*ShowElectionRequest)(nil),     // 90: conch.v1.ShowElectionRequest
+	(*ShowElectionResponse)(nil),    // 91: conch.v1.ShowElectionResponse
+	(*ElectionHistoryRequest)(nil),  // 92: conch.v1.ElectionHistoryRequest
+	(*LeaderTenure)(nil),            // 93: conch.v1.LeaderTenure
+	(*ElectionHistoryResponse)(nil), // 94: conch.v1.ElectionHistoryResponse
+	(*KeyValue)(nil),                // 95: conch.v1.KeyValue
+	(*RangeRequest)(nil),            // 96: conch.v1.RangeRequest
+	(*RangeResponse)(nil),           // 97: conch.v1.RangeResponse
+	(*CellClock)(nil),               // 98: conch.v1.CellClock
+	(*PutOp)(nil),                   // 99: conch.v1.PutOp
+	(*DeleteOp)(nil),                // 100: conch.v1.DeleteOp
+	(*Compare)(nil),                 // 101: conch.v1.Compare
+	(*Op)(nil),                      // 102: conch.v1.Op
+	(*TxnRequest)(nil),              // 103: conch.v1.TxnRequest
+	(*JobAudit)(nil),                // 104: conch.v1.JobAudit
+	(*SessionRenewal)(nil),          // 105: conch.v1.SessionRenewal
+	(*TxnUnlock)(nil),               // 106: conch.v1.TxnUnlock
+	(*PutResult)(nil),               // 107: conch.v1.PutResult
+	(*DeleteResult)(nil),            // 108: conch.v1.DeleteResult
+	(*OpResult)(nil),                // 109: conch.v1.OpResult
+	(*TxnResponse)(nil),             // 110: conch.v1.TxnResponse
+	(*CompactRequest)(nil),          // 111: conch.v1.CompactRequest
+	(*CompactResponse)(nil),         // 112: conch.v1.CompactResponse
+	(*WatchRequest)(nil),            // 113: conch.v1.WatchRequest
+	(*CancelWatchRequest)(nil),      // 114: conch.v1.CancelWatchRequest
+	(*WatchEvent)(nil),              // 115: conch.v1.WatchEvent
+	(*WatchResponse)(nil),           // 116: conch.v1.WatchResponse
+	(*PlanRunRequest)(nil),          // 117: conch.v1.PlanRunRequest
+	(*PlanRunResponse)(nil),         // 118: conch.v1.PlanRunResponse
+	(*JobRun)(nil),                  // 119: conch.v1.JobRun
+	(*JobPause)(nil),                // 120: conch.v1.JobPause
+	(*StatusRequest)(nil),           // 121: conch.v1.StatusRequest
+	(*Look)(nil),                    // 122: conch.v1.Look
+	(*NodeStatus)(nil),              // 123: conch.v1.NodeStatus
+	(*CriticalZone)(nil),            // 124: conch.v1.CriticalZone
+	(*PlainText)(nil),               // 125: conch.v1.PlainText
+	(*NodeDamage)(nil),              // 126: conch.v1.NodeDamage
+	(*StatusResponse)(nil),          // 127: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 128: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 129: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 130: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 131: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 132: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 133: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 134: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 135: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 136: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 137: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 138: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 139: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 140: conch.v1.CellReplica
+	(*WriteProof)(nil),              // 141: conch.v1.WriteProof
+	(*PeerContact)(nil),             // 142: conch.v1.PeerContact
+	(*ChangeCellRequest)(nil),       // 143: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 144: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 145: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 146: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 147: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 148: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 149: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 150: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 151: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 152: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 153: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 154: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 155: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 156: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 157: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 158: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 159: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 160: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 161: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 162: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 163: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 164: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 165: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 166: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 167: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 168: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 169: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 170: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 171: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 172: conch.v1.AuditResponse
+	nil,                             // 173: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 174: conch.v1.StoppingHolder.LabelsEntry
+	nil,                             // 175: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 176: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 177: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 178: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 179: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 180: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 181: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 182: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 183: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 184: conch.v1.Candidate.LabelsEntry
+	nil,                             // 185: conch.v1.Leader.LabelsEntry
+	nil,                             // 186: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 187: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	172, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	173, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
-	15,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	173, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
-	18,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
-	19,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
-	20,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
-	25,  // 8: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
-	27,  // 9: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
-	31,  // 10: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
-	33,  // 11: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
-	35,  // 12: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
-	39,  // 13: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
-	41,  // 14: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
-	44,  // 15: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
-	50,  // 16: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
-	52,  // 17: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
-	58,  // 18: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
-	60,  // 19: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
-	62,  // 20: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
-	65,  // 21: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
-	67,  // 22: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
-	95,  // 23: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
-	102, // 24: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
-	110, // 25: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
-	112, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
-	113, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
-	120, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	129, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	132, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
-	76,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
-	78,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
-	80,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
-	82,  // 34: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
-	87,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
-	89,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
-	91,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	134, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	127, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
-	48,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	145, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	159, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	162, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	166, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	164, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	169, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
-	22,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	136, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	142, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
-	69,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
-	72,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
-	74,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
-	116, // 53: conch.v1.Request.plan_run:type_name -> conch.v1.PlanRunRequest
-	14,  // 54: conch.v1.Response.error:type_name -> conch.v1.Error
-	21,  // 55: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
-	26,  // 56: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
-	30,  // 57: conch.v1.Response.alive:type_name -> conch.v1.Alive
-	32,  // 58: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
-	34,  // 59: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
-	36,  // 60: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
-	40,  // 61: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
-	42,  // 62: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
-	46,  // 63: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
-	51,  // 64: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
-	53,  // 65: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
-	59,  // 66: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
-	61,  // 67: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
-	64,  // 68: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
-	66,  // 69: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
-	68,  // 70: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
-	96,  // 71: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
-	109, // 72: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
-	111, // 73: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
-	115, // 74: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	126, // 75: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	131, // 76: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	133, // 77: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
-	47,  // 78: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
-	37,  // 79: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
-	24,  // 80: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
-	77,  // 81: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
-	79,  // 82: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
-	81,  // 83: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
-	83,  // 84: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
-	88,  // 85: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
-	90,  // 86: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
-	93,  // 87: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	135, // 88: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	128, // 89: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
-	49,  // 90: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	146, // 91: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	160, // 92: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	163, // 93: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	168, // 94: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	165, // 95: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	171, // 96: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
-	23,  // 97: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	137, // 98: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	144, // 99: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
-	70,  // 100: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
-	73,  // 101: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
-	75,  // 102: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
-	117, // 103: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
-	24,  // 104: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	174, // 105: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	44,  // 106: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
-	76,  // 107: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
-	46,  // 108: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
-	77,  // 109: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
-	14,  // 110: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
-	28,  // 111: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	28,  // 112: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	28,  // 113: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	46,  // 114: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	77,  // 115: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	47,  // 116: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 117: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	175, // 118: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	38,  // 119: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	38,  // 120: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 121: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	43,  // 122: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	176, // 123: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 124: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 125: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	45,  // 126: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	46,  // 127: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	14,  // 128: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	77,  // 129: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	177, // 130: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	178, // 131: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	55,  // 132: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	179, // 133: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 134: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 135: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	54,  // 136: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	56,  // 137: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	45,  // 138: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	45,  // 139: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	57,  // 140: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	57,  // 141: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	180, // 142: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 143: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	63,  // 144: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	71,  // 145: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
-	71,  // 146: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	181, // 147: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 148: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	45,  // 149: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	182, // 150: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	183, // 151: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	85,  // 152: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	84,  // 153: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	45,  // 154: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	45,  // 155: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	86,  // 156: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	86,  // 157: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	184, // 158: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 159: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	92,  // 160: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 161: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 162: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	94,  // 163: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	97,  // 164: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	11,  // 165: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	12,  // 166: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	95,  // 167: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	98,  // 168: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	99,  // 169: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	102, // 170: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	100, // 171: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	101, // 172: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	101, // 173: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	105, // 174: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
-	104, // 175: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
-	103, // 176: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	185, // 177: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
-	94,  // 178: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	94,  // 179: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	96,  // 180: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	106, // 181: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	107, // 182: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	109, // 183: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	108, // 184: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 185: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	94,  // 186: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	94,  // 187: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	114, // 188: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	13,  // 189: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
-	118, // 190: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
-	119, // 191: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
-	125, // 192: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
-	124, // 193: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
-	122, // 194: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	9,   // 195: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	157, // 196: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	151, // 197: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	121, // 198: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	121, // 199: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	123, // 200: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
-	121, // 201: conch.v1.StatusResponse.config_warnings:type_name -> conch.v1.Look
-	130, // 202: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 203: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	138, // 204: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	126, // 205: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
-	9,   // 206: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	139, // 207: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 208: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	140, // 209: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
-	141, // 210: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
-	8,   // 211: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	151, // 212: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	143, // 213: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 214: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	147, // 215: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	156, // 216: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	156, // 217: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	156, // 218: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 219: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	148, // 220: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	149, // 221: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	150, // 222: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	151, // 223: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	157, // 224: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	152, // 225: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	155, // 226: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	153, // 227: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	154, // 228: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 229: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	158, // 230: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	158, // 231: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	161, // 232: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	167, // 233: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	170, // 234: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	16,  // 235: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	25,  // 236: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	27,  // 237: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	31,  // 238: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	33,  // 239: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	39,  // 240: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	41,  // 241: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	44,  // 242: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	50,  // 243: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	52,  // 244: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	58,  // 245: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	60,  // 246: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	62,  // 247: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	65,  // 248: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	67,  // 249: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	76,  // 250: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	78,  // 251: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	80,  // 252: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	82,  // 253: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	87,  // 254: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	89,  // 255: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	91,  // 256: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	95,  // 257: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	102, // 258: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	110, // 259: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	120, // 260: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	129, // 261: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	132, // 262: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	127, // 263: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	134, // 264: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	136, // 265: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	142, // 266: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	145, // 267: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	159, // 268: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	162, // 269: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	166, // 270: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	164, // 271: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	169, // 272: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	69,  // 273: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	72,  // 274: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	74,  // 275: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	116, // 276: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
-	17,  // 277: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	26,  // 278: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	29,  // 279: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	32,  // 280: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	34,  // 281: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	40,  // 282: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	42,  // 283: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	46,  // 284: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	51,  // 285: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	53,  // 286: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	59,  // 287: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	61,  // 288: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	64,  // 289: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	66,  // 290: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	68,  // 291: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	77,  // 292: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	79,  // 293: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	81,  // 294: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	83,  // 295: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	88,  // 296: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	90,  // 297: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	93,  // 298: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	96,  // 299: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	109, // 300: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	111, // 301: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	126, // 302: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	131, // 303: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	133, // 304: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	128, // 305: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	135, // 306: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	137, // 307: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	144, // 308: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	146, // 309: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	160, // 310: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	163, // 311: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	168, // 312: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	165, // 313: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	171, // 314: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	70,  // 315: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	73,  // 316: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	75,  // 317: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	117, // 318: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
-	277, // [277:319] is the sub-list for method output_type
-	235, // [235:277] is the sub-list for method input_type
-	235, // [235:235] is the sub-list for extension type_name
-	235, // [235:235] is the sub-list for extension extendee
-	0,   // [0:235] is the sub-list for field type_name
+	16,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
+	15,  // 4: conch.v1.Error.stopping:type_name -> conch.v1.StoppingHolder
+	174, // 5: conch.v1.StoppingHolder.labels:type_name -> conch.v1.StoppingHolder.LabelsEntry
+	3,   // 6: conch.v1.StoppingHolder.mode:type_name -> conch.v1.Mode
+	175, // 7: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	19,  // 8: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
+	20,  // 9: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
+	21,  // 10: conch.v1.Request.hello:type_name -> conch.v1.Hello
+	26,  // 11: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
+	28,  // 12: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
+	32,  // 13: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
+	34,  // 14: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
+	36,  // 15: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
+	40,  // 16: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
+	42,  // 17: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
+	45,  // 18: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
+	51,  // 19: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
+	53,  // 20: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
+	59,  // 21: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
+	61,  // 22: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
+	63,  // 23: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
+	66,  // 24: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
+	68,  // 25: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
+	96,  // 26: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
+	103, // 27: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
+	111, // 28: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
+	113, // 29: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
+	114, // 30: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
+	121, // 31: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
+	130, // 32: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	133, // 33: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	77,  // 34: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
+	79,  // 35: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
+	81,  // 36: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
+	83,  // 37: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
+	88,  // 38: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
+	90,  // 39: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
+	92,  // 40: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
+	135, // 41: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	128, // 42: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	49,  // 43: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
+	146, // 44: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	160, // 45: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	163, // 46: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	167, // 47: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	165, // 48: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	170, // 49: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	23,  // 50: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
+	137, // 51: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	143, // 52: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	70,  // 53: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
+	73,  // 54: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
+	75,  // 55: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
+	117, // 56: conch.v1.Request.plan_run:type_name -> conch.v1.PlanRunRequest
+	14,  // 57: conch.v1.Response.error:type_name -> conch.v1.Error
+	22,  // 58: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
+	27,  // 59: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
+	31,  // 60: conch.v1.Response.alive:type_name -> conch.v1.Alive
+	33,  // 61: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
+	35,  // 62: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
+	37,  // 63: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
+	41,  // 64: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
+	43,  // 65: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
+	47,  // 66: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
+	52,  // 67: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
+	54,  // 68: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
+	60,  // 69: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
+	62,  // 70: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
+	65,  // 71: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
+	67,  // 72: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
+	69,  // 73: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
+	97,  // 74: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
+	110, // 75: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
+	112, // 76: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
+	116, // 77: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
+	127, // 78: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	132, // 79: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	134, // 80: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	48,  // 81: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
+	38,  // 82: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
+	25,  // 83: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
+	78,  // 84: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
+	80,  // 85: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
+	82,  // 86: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
+	84,  // 87: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
+	89,  // 88: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
+	91,  // 89: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
+	94,  // 90: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
+	136, // 91: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	129, // 92: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	50,  // 93: conch.v1.Response.contention:type_name -> conch.v1.Contention
+	147, // 94: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	161, // 95: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	164, // 96: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	169, // 97: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	166, // 98: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	172, // 99: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	24,  // 100: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
+	138, // 101: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	145, // 102: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	71,  // 103: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
+	74,  // 104: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
+	76,  // 105: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
+	118, // 106: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
+	25,  // 107: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
+	176, // 108: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	45,  // 109: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
+	77,  // 110: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
+	47,  // 111: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
+	78,  // 112: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
+	14,  // 113: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
+	29,  // 114: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	29,  // 115: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	29,  // 116: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	15,  // 117: conch.v1.EndSessionResponse.stopping:type_name -> conch.v1.StoppingHolder
+	47,  // 118: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	78,  // 119: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	48,  // 120: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 121: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	177, // 122: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	39,  // 123: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	39,  // 124: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 125: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	44,  // 126: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	178, // 127: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 128: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 129: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	46,  // 130: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	47,  // 131: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	14,  // 132: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	78,  // 133: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	179, // 134: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	180, // 135: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	56,  // 136: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	181, // 137: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 138: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 139: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	55,  // 140: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	57,  // 141: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	46,  // 142: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	46,  // 143: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	15,  // 144: conch.v1.LockInfo.stopping:type_name -> conch.v1.StoppingHolder
+	58,  // 145: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	58,  // 146: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	182, // 147: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 148: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	64,  // 149: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	15,  // 150: conch.v1.BreakLockResponse.stopping:type_name -> conch.v1.StoppingHolder
+	72,  // 151: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
+	72,  // 152: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
+	183, // 153: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 154: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	46,  // 155: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	15,  // 156: conch.v1.ResignResponse.stopping:type_name -> conch.v1.StoppingHolder
+	15,  // 157: conch.v1.TransferResponse.stopping:type_name -> conch.v1.StoppingHolder
+	184, // 158: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	185, // 159: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	86,  // 160: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	85,  // 161: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	46,  // 162: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	46,  // 163: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	15,  // 164: conch.v1.ElectionInfo.stopping:type_name -> conch.v1.StoppingHolder
+	87,  // 165: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	87,  // 166: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	186, // 167: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 168: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	93,  // 169: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 170: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 171: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	95,  // 172: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	98,  // 173: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	11,  // 174: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	12,  // 175: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	96,  // 176: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	99,  // 177: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	100, // 178: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	103, // 179: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	101, // 180: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	102, // 181: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	102, // 182: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	106, // 183: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
+	105, // 184: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
+	104, // 185: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
+	187, // 186: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	95,  // 187: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	95,  // 188: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	97,  // 189: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	107, // 190: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	108, // 191: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	110, // 192: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	109, // 193: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 194: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	95,  // 195: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	95,  // 196: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	115, // 197: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	13,  // 198: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
+	119, // 199: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
+	120, // 200: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
+	126, // 201: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
+	125, // 202: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
+	123, // 203: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 204: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	158, // 205: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	152, // 206: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	122, // 207: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	122, // 208: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
+	124, // 209: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
+	122, // 210: conch.v1.StatusResponse.config_warnings:type_name -> conch.v1.Look
+	131, // 211: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 212: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	139, // 213: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	127, // 214: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 215: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	140, // 216: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 217: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	141, // 218: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	142, // 219: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 220: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	152, // 221: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	144, // 222: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 223: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	148, // 224: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	157, // 225: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	157, // 226: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	157, // 227: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 228: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	149, // 229: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	150, // 230: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	151, // 231: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	152, // 232: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	158, // 233: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	153, // 234: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	156, // 235: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	154, // 236: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	155, // 237: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 238: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	159, // 239: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	159, // 240: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	162, // 241: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	168, // 242: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	171, // 243: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	17,  // 244: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	26,  // 245: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	28,  // 246: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	32,  // 247: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	34,  // 248: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	40,  // 249: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	42,  // 250: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	45,  // 251: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	51,  // 252: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	53,  // 253: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	59,  // 254: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	61,  // 255: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	63,  // 256: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	66,  // 257: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	68,  // 258: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	77,  // 259: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	79,  // 260: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	81,  // 261: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	83,  // 262: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	88,  // 263: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	90,  // 264: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	92,  // 265: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	96,  // 266: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	103, // 267: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	111, // 268: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	121, // 269: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	130, // 270: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	133, // 271: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	128, // 272: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	135, // 273: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	137, // 274: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	143, // 275: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	146, // 276: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	160, // 277: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	163, // 278: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	167, // 279: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	165, // 280: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	170, // 281: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	70,  // 282: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	73,  // 283: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	75,  // 284: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	117, // 285: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
+	18,  // 286: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	27,  // 287: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	30,  // 288: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	33,  // 289: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	35,  // 290: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	41,  // 291: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	43,  // 292: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	47,  // 293: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	52,  // 294: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	54,  // 295: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	60,  // 296: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	62,  // 297: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	65,  // 298: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	67,  // 299: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	69,  // 300: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	78,  // 301: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	80,  // 302: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	82,  // 303: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	84,  // 304: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	89,  // 305: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	91,  // 306: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	94,  // 307: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	97,  // 308: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	110, // 309: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	112, // 310: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	127, // 311: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	132, // 312: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	134, // 313: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	129, // 314: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	136, // 315: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	138, // 316: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	145, // 317: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	147, // 318: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	161, // 319: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	164, // 320: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	169, // 321: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	166, // 322: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	172, // 323: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	71,  // 324: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	74,  // 325: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	76,  // 326: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	118, // 327: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
+	286, // [286:328] is the sub-list for method output_type
+	244, // [244:286] is the sub-list for method input_type
+	244, // [244:244] is the sub-list for extension type_name
+	244, // [244:244] is the sub-list for extension extendee
+	0,   // [0:244] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -17735,7 +17980,7 @@ func file_conch_proto_init() {
 	if File_conch_proto != nil {
 		return
 	}
-	file_conch_proto_msgTypes[4].OneofWrappers = []any{
+	file_conch_proto_msgTypes[5].OneofWrappers = []any{
 		(*Request_Hello)(nil),
 		(*Request_OpenSession)(nil),
 		(*Request_KeepAlive)(nil),
@@ -17784,7 +18029,7 @@ func file_conch_proto_init() {
 		(*Request_ReleaseHandle)(nil),
 		(*Request_PlanRun)(nil),
 	}
-	file_conch_proto_msgTypes[5].OneofWrappers = []any{
+	file_conch_proto_msgTypes[6].OneofWrappers = []any{
 		(*Response_Hello)(nil),
 		(*Response_OpenSession)(nil),
 		(*Response_Alive)(nil),
@@ -17835,19 +18080,19 @@ func file_conch_proto_init() {
 		(*Response_ReleaseHandle)(nil),
 		(*Response_PlanRun)(nil),
 	}
-	file_conch_proto_msgTypes[87].OneofWrappers = []any{
+	file_conch_proto_msgTypes[88].OneofWrappers = []any{
 		(*Op_Range)(nil),
 		(*Op_Put)(nil),
 		(*Op_Delete)(nil),
 		(*Op_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[94].OneofWrappers = []any{
+	file_conch_proto_msgTypes[95].OneofWrappers = []any{
 		(*OpResult_Range)(nil),
 		(*OpResult_Put)(nil),
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[144].OneofWrappers = []any{
+	file_conch_proto_msgTypes[145].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -17865,7 +18110,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   172,
+			NumMessages:   174,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
