@@ -21,6 +21,8 @@ const (
 	MaxTTL = 24 * time.Hour
 	// DefaultTTL is the TTL of a session that is opened without WithTTL.
 	DefaultTTL = 10 * time.Second
+	// DefaultLockDelay is the lock delay of a session that is opened without WithSessionLockDelay. It gives a holder 5 s to stop.
+	DefaultLockDelay = 5500 * time.Millisecond
 
 	defaultCell           = "default"
 	defaultDialTimeout    = 5 * time.Second
@@ -29,6 +31,7 @@ const (
 	defaultWatchBuffer    = 1024
 
 	maxEndpoints = 64
+	maxLockDelay = time.Hour
 )
 
 // Config configures a Client. Only Endpoints is required. [ConfigFromEnv] reads a Config from the CONCH_ environment variables.
@@ -79,6 +82,9 @@ type Config struct {
 	SilenceTimeout time.Duration
 	// SessionTTL is the TTL of the session that Do and Lead share. The default is 10 s.
 	SessionTTL time.Duration
+	// SessionLockDelay is the lock delay of the session that Do and Lead share; see [WithSessionLockDelay]. It is a pointer
+	// because 0 is a valid delay. If it is nil, the delay is 5.5 s.
+	SessionLockDelay *time.Duration
 	// MaxPending limits the number of requests that are waiting for their first response. Further calls block until a
 	// slot is free or their context is done. The default is 4096.
 	MaxPending int
@@ -144,6 +150,14 @@ func (c Config) withDefaults() (Config, error) {
 			return c, invalidArgument("dial", "", "config: invalid %s %v: must be between %v and %v", d.name, *d.value, d.min, d.max)
 		}
 	}
+	lockDelay := DefaultLockDelay
+	if c.SessionLockDelay != nil {
+		lockDelay = *c.SessionLockDelay
+	}
+	if lockDelay < 0 || lockDelay > maxLockDelay {
+		return c, invalidArgument("dial", "", "config: invalid session lock delay %v: must be between 0s and %v", lockDelay, maxLockDelay)
+	}
+	c.SessionLockDelay = &lockDelay
 	for _, n := range []struct {
 		name  string
 		value *int

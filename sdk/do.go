@@ -113,7 +113,7 @@ func (sh *sharedSession) get(ctx context.Context, first SessionOption) (*Session
 			o = &openAttempt{done: make(chan struct{})}
 			sh.session, sh.opening = nil, o
 			c.mu.Unlock()
-			s, err := c.open(ctx, []SessionOption{WithTTL(c.cfg.SessionTTL), first})
+			s, err := c.open(ctx, []SessionOption{WithTTL(c.cfg.SessionTTL), WithSessionLockDelay(*c.cfg.SessionLockDelay), first})
 			c.mu.Lock()
 			sh.session, sh.opening = s, nil
 			c.mu.Unlock()

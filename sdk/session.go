@@ -64,11 +64,13 @@ const (
 // Session is a lease that owns locks. Its locks are released when it ends. The client keeps it alive until it is
 // closed or lost. It is safe for concurrent use.
 type Session struct {
-	table   *sessionTable // all sessions of the client
-	id      SessionID
-	ttl     time.Duration
-	safeTTL time.Duration
-	done    chan struct{}
+	table     *sessionTable // all sessions of the client
+	id        SessionID
+	ttl       time.Duration // the TTL that the client counts
+	safeTTL   time.Duration
+	cellTTL   time.Duration // the TTL that the cell counts, which includes lockDelay
+	lockDelay time.Duration // set by WithSessionLockDelay
+	done      chan struct{}
 	// nonce is the random value from OpenSession, which the cell stores. It distinguishes this session from a session with the
 	// same ID in another cell at the same address, or in a restored backup.
 	nonce  []byte
@@ -106,7 +108,7 @@ type Session struct {
 // ID returns the session's ID.
 func (s *Session) ID() SessionID { return s.id }
 
-// TTL returns how long the cluster keeps the session without a keep-alive.
+// TTL returns the session's time to live. The cluster keeps the session for the TTL and the session's lock delay without a keep-alive.
 func (s *Session) TTL() time.Duration { return s.ttl }
 
 // Done returns a channel that is closed when the session ends. Err then returns the reason.

@@ -19,14 +19,22 @@ type SessionOption func(*sessionOptions)
 
 type sessionOptions struct {
 	ttl          time.Duration
+	lockDelay    time.Duration
 	labels       map[string]string
 	stallTimeout time.Duration
 	firstClaim   *firstClaim // nil if the session opens without a claim
 }
 
-// WithTTL sets the session's time to live, from 500 ms to 24 h in whole milliseconds. The cluster ends the session
-// after that long without a keep-alive. The client gives the session up after 90% of the TTL.
+// WithTTL sets the session's time to live, from 500 ms to 24 h in whole milliseconds. The client gives the session up
+// after 90% of the TTL without an acknowledged keep-alive. The cluster ends the session after the TTL and the session's lock delay.
 func WithTTL(ttl time.Duration) SessionOption { return func(o *sessionOptions) { o.ttl = ttl } }
+
+// WithSessionLockDelay sets how long the holders of a session have to stop their work after its TTL, from 0 to 1 h. The default
+// is 5.5 s. The client asks the cluster for a session that is longer by d, up to 24 h in all, so the session's locks and keys
+// outlast a crashed process by the TTL plus d. [WithLockDelay] and [WithElectionDelay] add to the delay for a single request.
+func WithSessionLockDelay(d time.Duration) SessionOption {
+	return func(o *sessionOptions) { o.lockDelay = d }
+}
 
 // WithLabels attaches labels to the session and its locks, where operators can see them. A session can have 16
 // labels, with keys of up to 64 bytes and values of up to 256 bytes. The labels host, pid, cmd (the binary) and
@@ -36,7 +44,7 @@ func WithLabels(labels map[string]string) SessionOption {
 }
 
 func sessionOptionsOf(opts []SessionOption) (sessionOptions, error) {
-	o := sessionOptions{ttl: DefaultTTL}
+	o := sessionOptions{ttl: DefaultTTL, lockDelay: DefaultLockDelay}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -50,10 +58,24 @@ func (o *sessionOptions) check() error {
 	if o.ttl%time.Millisecond != 0 {
 		return invalidArgument("open session", "", "invalid TTL %v: must be a whole number of milliseconds", o.ttl)
 	}
+	if o.lockDelay < 0 || o.lockDelay > maxLockDelay {
+		return invalidArgument("open session", "", "invalid lock delay %v: must be between 0s and %v", o.lockDelay, maxLockDelay)
+	}
 	if o.stallTimeout < 0 {
 		return invalidArgument("open session", "", "invalid stall timeout %v: must not be negative", o.stallTimeout)
 	}
 	return checkLabels("open session", o.labels)
+}
+
+// cellTTL returns the TTL that the client requests from the cell. A delay that does not fit into MaxTTL is covered by the last
+// tenth of the TTL, on which the client does not rely.
+func (o *sessionOptions) cellTTL() time.Duration {
+	return min(o.ttl+durationFromMillis(ceilMillis(o.lockDelay)), MaxTTL)
+}
+
+// countedTTL returns the TTL that the client counts for the session that the cell has opened with response r.
+func (o *sessionOptions) countedTTL(r *api.OpenSessionResponse) time.Duration {
+	return durationFromMillis(r.GetTtlMs()) - (o.cellTTL() - o.ttl)
 }
 
 // NewSession opens a session. A retry after a lost response never opens a second one. ctx limits only this call:
@@ -123,7 +145,7 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 	req := &api.OpenSessionRequest{
 		Cell:   c.cfg.Cell,
 		Nonce:  nonce,
-		TtlMs:  uint64(o.ttl / time.Millisecond),
+		TtlMs:  uint64(o.cellTTL() / time.Millisecond),
 		Labels: mergeLabels(o.labels, c.labels),
 	}
 	op := &pendingSession{table: c, options: o, result: make(chan openResult, 1)}
@@ -167,14 +189,13 @@ func (op *pendingSession) handleResponseLocked(resp *api.Response, err error) {
 	}
 	defer op.untrackLocked()
 	if err == nil {
-		err = c.checkOpenedLocked(opened)
+		err = c.checkOpenedLocked(opened, &op.options)
 	}
 	if err != nil {
 		op.result <- openResult{nil, err}
 		return
 	}
-	s := c.addLocked(op.call, opened)
-	s.stallTimeout = op.options.stallTimeout
+	s := c.addLocked(op.call, opened, &op.options)
 	if op.firstClaim != nil {
 		s.startFirstClaimLocked(op.firstClaim, op.call, opened)
 	}
@@ -202,7 +223,7 @@ func (op *pendingSession) abandonLocked() {
 	if op.call.sent {
 		op.call.req = withoutFirstClaim(op.call.req)
 		if op.firstClaim == nil {
-			c.calls.setDeadlineLocked(op.call, c.cfg.Now()+op.options.ttl)
+			c.calls.setDeadlineLocked(op.call, c.cfg.Now()+op.options.cellTTL())
 		}
 		return
 	}
@@ -254,8 +275,8 @@ func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 
 // checkOpenedLocked rejects an OpenSession response that no correct server sends. For example, a TTL of 0 would make the client send
 // keep-alives in a busy loop.
-func (c *sessionTable) checkOpenedLocked(r *api.OpenSessionResponse) error {
-	id, ttl := SessionID(r.GetSession()), durationFromMillis(r.GetTtlMs())
+func (c *sessionTable) checkOpenedLocked(r *api.OpenSessionResponse, o *sessionOptions) error {
+	id, ttl := SessionID(r.GetSession()), o.countedTTL(r)
 	known := c.byID[id]
 	if id != 0 && ttl >= MinTTL && ttl <= MaxTTL && (known == nil || known.attachedConn != c.conns.current) {
 		return nil
@@ -267,14 +288,15 @@ func (c *sessionTable) checkOpenedLocked(r *api.OpenSessionResponse) error {
 // addLocked creates a Session from an OpenSession response. The TTL counts from when the request was first sent, because the cell may
 // have opened the session immediately. If that leaves too little time, the caller gets the session only after a keep-alive is
 // acknowledged.
-func (c *sessionTable) addLocked(ca *call, r *api.OpenSessionResponse) *Session {
-	ttl := durationFromMillis(r.GetTtlMs())
+func (c *sessionTable) addLocked(ca *call, r *api.OpenSessionResponse, o *sessionOptions) *Session {
+	ttl := o.countedTTL(r)
 	if other := c.byID[SessionID(r.GetSession())]; other != nil {
 		// A cell never reuses an ID, so the older session belongs to a cell that was replaced.
 		other.markLostLocked(sessionLostError(other, CodeSessionNotFound))
 	}
 	s := &Session{
 		table: c, id: SessionID(r.GetSession()), ttl: ttl, safeTTL: ttl / safeTTLDenominator * safeTTLNumerator,
+		cellTTL: durationFromMillis(r.GetTtlMs()), lockDelay: o.lockDelay, stallTimeout: o.stallTimeout,
 		nonce: ca.req.GetOpenSession().GetNonce(), labels: ca.req.GetOpenSession().GetLabels(), attachedConn: c.conns.current,
 		done: make(chan struct{}), stateChanged: make(chan struct{}), calls: make(map[uint64]*call),
 	}

@@ -105,7 +105,7 @@ func (cl *claim) longestBlockLocked() time.Duration {
 }
 
 // longestTTLLocked returns the longest TTL that the session may have in the cell.
-func (s *Session) longestTTLLocked() time.Duration { return max(s.ttl, s.detachTTL) }
+func (s *Session) longestTTLLocked() time.Duration { return max(s.cellTTL, s.detachTTL) }
 
 // maxRejectedCleanups limits how many claims a session remembers for the errors of Close and Detach.
 const maxRejectedCleanups = 64
