@@ -44,13 +44,6 @@ func (c *Client) ProclaimAs(ctx context.Context, name string, token Token, value
 	return err
 }
 
-// ResignElection forcibly ends the leadership with the given fencing token. The leader gets ErrBroken with the
-// reason. If that leader has already ended, the call ends its remaining [AtLeast] time. ErrTokenMismatch and
-// ErrUnknownOutcome mean the same as for ProclaimAs.
-func (c *Client) ResignElection(ctx context.Context, name string, token Token, reason string) error {
-	return c.resign(ctx, name, 0, token, reason)
-}
-
 // ResignAs resigns on behalf of a leader, which counts as a normal release. It is for code that acts for the leader
 // but does not have its [Session], such as a child process. The leader's Err then returns ErrResigned.
 //
@@ -60,45 +53,8 @@ func (c *Client) ResignAs(ctx context.Context, name string, session SessionID, t
 	if session == 0 {
 		return invalidArgument("resign", name, "the session is missing: its ID must not be 0")
 	}
-	return c.resign(ctx, name, session, token, reason)
-}
-
-func (c *Client) resign(ctx context.Context, name string, session SessionID, token Token, reason string) error {
-	if err := checkElectionName("resign", name); err != nil {
-		return err
-	}
-	if err := checkReason("resign", reason); err != nil {
-		return err
-	}
-	_, err := c.calls.do(ctx, "resign", name, &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
-		Cell: c.cfg.Cell, Session: uint64(session), Name: name, Token: uint64(token), Reason: reason, By: c.cfg.Operator,
-	}}}, nonIdempotent)
+	_, err := c.resign(ctx, name, session, token, Intervention{Reason: reason})
 	return err
-}
-
-// TransferElection transfers the leadership with the given fencing token to the waiting candidate of session to,
-// and returns the new leader's token. The old leader is notified with the reason. If the old leader has a lock
-// delay, the returned token is 0, and the candidate is elected after the delay if it is still waiting.
-//
-// It returns ErrNotFound, and changes nothing, if there is no such candidate. ErrTokenMismatch and
-// ErrUnknownOutcome mean the same as for ProclaimAs.
-func (c *Client) TransferElection(ctx context.Context, name string, token Token, to SessionID, reason string) (Token, error) {
-	if err := checkElectionName("transfer", name); err != nil {
-		return 0, err
-	}
-	if err := checkReason("transfer", reason); err != nil {
-		return 0, err
-	}
-	if to == 0 {
-		return 0, invalidArgument("transfer", name, "the candidate is missing: its session ID must not be 0")
-	}
-	resp, err := c.calls.do(ctx, "transfer", name, &api.Request{Op: &api.Request_Transfer{Transfer: &api.TransferRequest{
-		Cell: c.cfg.Cell, Name: name, Token: uint64(token), To: uint64(to), Reason: reason, By: c.cfg.Operator,
-	}}}, nonIdempotent)
-	if err != nil {
-		return 0, err
-	}
-	return Token(resp.GetTransfer().GetToken()), nil
 }
 
 // Value is the value that a leader or lock holder sets. It can contain any bytes, and is a string in JSON.
@@ -133,8 +89,10 @@ type ElectionInfo struct {
 	AgingMillis int64 `json:"aging_ms"`
 	// PreemptedAt is when the leader is due to be preempted. It is nil if no candidate is waiting to preempt it.
 	PreemptedAt *time.Time `json:"preempted_at"`
-	// DelayedUntil is when the previous leader's lock delay ends, or nil. No candidate is elected before then.
+	// DelayedUntil is when the wait for the previous leader ends at the latest, or nil. No candidate is elected during that wait.
 	DelayedUntil *time.Time `json:"delayed_until"`
+	// Stopping is the previous leader if it keeps its place, and otherwise nil. It is not set by ElectionOf.
+	Stopping *StoppingHolder `json:"stopping,omitempty"`
 }
 
 // Leader is the leader of an election.
@@ -227,6 +185,7 @@ func electionInfoOf(e *api.ElectionInfo, now time.Time) ElectionInfo {
 		Candidates: make([]Candidate, 0, len(e.GetCandidates())), CandidateCount: int(e.GetCandidateCount()),
 		Revision: e.GetRevision(), CreateRevision: e.GetCreateRevision(), AgingMillis: int64(e.GetAgingMs()),
 		PreemptedAt: optionalDeadline(now, e.GetPreemptMs()), DelayedUntil: optionalDeadline(now, e.GetDelayedMs()),
+		Stopping: stoppingHolderOf(e.GetStopping()),
 	}
 	if e.GetLast() != nil {
 		last := predecessorOf(e.GetLast())

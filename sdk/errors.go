@@ -204,6 +204,8 @@ type Error struct {
 	HolderLabels map[string]string `json:"-"`
 	// HolderExpiresIn is how long the holder keeps a detached lock ([Lock.Detach]) without a renewal. It is 0 for any other holder.
 	HolderExpiresIn time.Duration `json:"-"`
+	// Stopping is the former holder or leader that the request had to wait for (ErrHeld, ErrWaitTimedOut), or nil.
+	Stopping *StoppingHolder `json:"stopping,omitempty"`
 	// Position is the place in the queue; 1 is next.
 	Position int `json:"position,omitempty"`
 	// RetryAfter is the minimum delay before retrying.
@@ -258,6 +260,9 @@ func (e *Error) Error() string {
 	}
 	if !e.Since.IsZero() {
 		fmt.Fprintf(&b, ", since %s", e.Since.Format(time.RFC3339))
+	}
+	if e.Stopping != nil {
+		fmt.Fprintf(&b, "; %v", e.Stopping)
 	}
 	return b.String()
 }
@@ -338,6 +343,7 @@ func errorFromWire(op, name string, e *api.Error) *Error {
 		Token:        Token(e.GetToken()),
 		Position:     int(e.GetPosition()),
 		HolderLabels: e.GetHolderLabels(),
+		Stopping:     stoppingHolderOf(e.GetStopping()),
 		RetryAfter:   durationFromMillis(e.GetRetryAfterMs()),
 		Revision:     e.GetRevision(),
 		Endpoints:    e.GetEndpoints(),

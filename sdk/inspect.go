@@ -50,8 +50,10 @@ type LockInfo struct {
 	WaiterCount int      `json:"waiter_count"`
 	// Capacity is the total number of permits of a semaphore, and 0 for other locks.
 	Capacity int `json:"capacity"`
-	// DelayedUntil is when the lock delay ends, or nil. The lock is not granted before then.
+	// DelayedUntil is when the wait for former holders, or a minimum hold time, ends at the latest. It is nil if there is no such wait.
 	DelayedUntil *time.Time `json:"delayed_until"`
+	// Stopping lists up to 16 former holders that keep their place. It is not set by LockOf.
+	Stopping []StoppingHolder `json:"stopping,omitempty"`
 	// Revision is the revision at which the lock's record last changed.
 	Revision uint64 `json:"revision"`
 	// UsualHoldMillis is the median hold time of up to 20 recent holders, or 0 if none has ended. Only ShowLock sets
@@ -412,6 +414,9 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 			Waits:         waitsOf(h),
 			Expires:       optionalDeadline(now, h.GetExpiresMs()),
 		})
+	}
+	for _, s := range l.GetStopping() {
+		out.Stopping = append(out.Stopping, *stoppingHolderOf(s))
 	}
 	for _, w := range l.GetWaiters() {
 		out.Waiters = append(out.Waiters, Waiter{
