@@ -14,6 +14,7 @@ const (
 	CauseBroken     = "broken"      // an operator broke the lock, or ended the session
 	CauseExpired    = "expired"     // the lock expired, usually because the machine died or was cut off
 	CauseNotStarted = "not_started" // a transient error kept the command from starting
+	CauseRestored   = "restored"    // the cluster was restored from a backup that lacks the run's outcome
 )
 
 // maxCauseBytes limits the cause in a summary.
@@ -40,6 +41,8 @@ func describeCause(exit *int, cause string) (label, clause string) {
 		return "lock expired", "the lock expired"
 	case CauseNotStarted:
 		return "not started", "its command could not start"
+	case CauseRestored:
+		return "cluster restored", "the cluster was restored"
 	}
 	return "", ""
 }
@@ -84,6 +87,8 @@ func (f *Failure) describe() string {
 		text = fmt.Sprint("failed with exit code ", *f.Exit)
 	case f.isImplied:
 		return "failed in its previous attempt"
+	case f.Cause == CauseRestored:
+		text = "has a run with an unknown outcome"
 	case isOwnLimit(f.Cause):
 		text = stoppedText
 	case f.Cause == CauseNotStarted:
@@ -116,7 +121,7 @@ func (r *Run) endOrStart() time.Time {
 
 // IsUnexplained reports whether the record says nothing about the end of a run, which is then in progress or lost. run may be nil.
 func IsUnexplained(run *Run) bool {
-	return run != nil && run.Ended == nil && run.Exit == nil && run.DurationMillis == 0
+	return run != nil && run.Ended == nil && run.Exit == nil && run.DurationMillis == 0 && run.Cause != CauseRestored
 }
 
 // RecordLoss adds the cause, which may be empty, and the duration to the lost run with the given token. It reports whether the record

@@ -84,7 +84,7 @@ type Record = jobrecord.Record
 //	Exit        *int       // the exit code; nil if unknown
 //	Called      time.Time  // the start on the caller's clock
 //	MovedMillis int64      // the total correction of the cluster's clock at the start
-//	Done        bool       // true for an extra run in a period that already had a successful run
+//	Done        bool       // no retry follows: the period already had a successful run, or the cluster was restored
 //	Cron        string     // the cron expression of the run's schedule
 //	Zone        string     // the name of that schedule's time zone
 //	GraceMillis int64      // that schedule's Grace
@@ -98,7 +98,7 @@ type Record = jobrecord.Record
 //	Keeps            string // what the caller stores in Stderr: "stderr", "output" for both streams, or "" if that is unknown
 //	Trigger          string // "manual" for an extra run, "request" for an extra run that User has requested, or "" for a scheduled run
 //
-// The causes are "signal", "time_limit", "stalled", "broken", "expired" and "not_started". Later versions may add others.
+// The causes are "signal", "time_limit", "stalled", "broken", "expired", "not_started" and "restored". Later versions may add others.
 //
 // Methods:
 //

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// TestRestoreNamesDueJobsAndDocumentedStepPreventsSecondRun follows "Jobs after a restore" in docs/backup.md. The job "control" shows
-// what happens without that step.
-func TestRestoreNamesDueJobsAndDocumentedStepPreventsSecondRun(t *testing.T) {
+// TestRestoredJobsAlertAndDoNotRunAgain follows "Jobs after a restore" in docs/backup.md, in the cell default, in another cell of the
+// backup, and in a cell that is created from the backup.
+func TestRestoredJobsAlertAndDoNotRunAgain(t *testing.T) {
 	const step = "conch once run invoices -- true"
 	s, due, crontab := newCronSite(t), anHourAgo(), ""
 	if !strings.Contains(fileText("../../../docs/backup.md"), step) {
@@ -50,14 +50,22 @@ func TestRestoreNamesDueJobsAndDocumentedStepPreventsSecondRun(t *testing.T) {
 	must(t, node.Start())
 	defer node.Kill()
 	must(t, node.Ready(timeoutContext(t, time.Minute)))
-	must(t, s.conch(strings.Fields(step)[1:]...).err())
+	must(t, s.conch("cells", "create", "copy", "--from", "backup", "--from-cell", "team").err())
 	replica = startCron(t, s.dir, "after", endpointsFlag(s.cluster))
-	replica.awaitLog(t, "control: succeeded")
+	replica.awaitLog(t, "control: skipped, may have run")
 	replica.stop(t)
-	must(t, s.conch("once", "invoices", "--cron", due, "--retry", "--", "sh", "-c", "echo run >>invoices").err())
-	for job, want := range map[string]int{"invoices": 1, "control": 2} {
-		if runs := strings.Count(fileText(s.dir, job), "run"); runs != want {
-			t.Errorf("the job %s ran %d times, want %d", job, runs, want)
+	for _, j := range []struct{ cell, name string }{{"default", "invoices"}, {"default", "control"}, {"team", "export"}, {"copy", "export"}} {
+		cell := "--cell=" + j.cell
+		before := fileText(s.dir, j.name)
+		must(t, s.conch(cell, "once", j.name, "--cron", due, "--retry", "--", "sh", "-c", "echo run >>"+j.name).err())
+		if after := fileText(s.dir, j.name); after != before || strings.Count(after, "run") > 1 {
+			t.Errorf("the job %s of cell %s ran again", j.name, j.cell)
+		}
+		check := s.conch(cell, "jobs", "ls", "--check", j.name)
+		if check.err() == nil || !strings.Contains(check.out, "lost (cluster restored)") {
+			t.Errorf("the check of the job %s of cell %s reports no lost run: %v\n%s", j.name, j.cell, check.err(), check.out)
 		}
 	}
+	must(t, s.conch(strings.Fields(step)[1:]...).err())
+	must(t, s.conch("jobs", "ls", "--check", "invoices", "finished").err())
 }

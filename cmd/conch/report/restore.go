@@ -52,14 +52,16 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 	return p.Line("%s%s", strings.Join(lines, "\n"), dueJobsWarning(jobs))
 }
 
+// dueJobsAdvice introduces the result of skipJobCommands.
+const dueJobsAdvice = "These jobs may have run in their current period, so they alert and wait for their next period.\n" +
+	"If a job has not run, run it by hand. If it has succeeded, end its alert:"
+
 // dueJobsWarning returns a paragraph that ends with the result of skipJobCommands, or "" if no job is due.
 func dueJobsWarning(commands []string) string {
 	if len(commands) == 0 {
 		return ""
 	}
-	return "\n\nThese jobs could run twice, because this node has no record of a success in their current period.\n" +
-		"Stop their schedulers before you start this node. Then record each job that has already run, and start the schedulers:\n" +
-		strings.Join(commands, "\n")
+	return "\n\n" + dueJobsAdvice + "\n" + strings.Join(commands, "\n")
 }
 
 // skipJobCommands returns for each job an indented command that records its current period as done.
@@ -88,9 +90,6 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 			"Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
 			"Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
 		},
-	}
-	if len(r.DueJobs) > 0 || slices.ContainsFunc(r.RestoredCells, func(c coordinator.RestoredCell) bool { return len(c.DueJobs) > 0 }) {
-		steps[0] = append(steps[0], "Also stop conch cron and all other schedulers of the jobs that are listed below.")
 	}
 	add := []string{"Use the old names of the nodes, so that each cell returns to its nodes:"}
 	for _, n := range r.FormerNodes {
@@ -176,7 +175,7 @@ func RestoredCellWarnings(c coordinator.RestoredCell, b *coordinator.Backup, cfg
 			", and new fencing tokens depend on the clock. If a resource rejects them, restore again with --above TOKEN.")
 	}
 	if len(c.DueJobs) > 0 {
-		lines = append(lines, "These jobs could run twice. Before their schedulers start, record each job that has already run in this period:")
+		lines = append(lines, strings.ReplaceAll(dueJobsAdvice, "\n", " "))
 		lines = append(lines, skipJobCommands(c.Name, c.DueJobs)...)
 	}
 	return append(lines, slices.Concat(credentialSteps(c, cfg)...)...)

@@ -68,6 +68,9 @@ func DescribeSkippedDue(p *report.Printer, s *once.Skipped) string {
 
 // DescribeEarlierRun says which run makes a call unnecessary. isOver says that the run is known to hold the lock no longer.
 func DescribeEarlierRun(p *report.Printer, run once.Run, isOver bool) string {
+	if run.Cause == jobrecord.CauseRestored {
+		return "may have run in this period before the cluster was restored"
+	}
 	verb, result := "ran", ""
 	switch r := run.Result(!isOver); {
 	case r == jobrecord.ResultFailed:

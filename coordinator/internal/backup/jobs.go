@@ -9,26 +9,23 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// dueJobs returns the sorted names of the jobs that the old cluster may have completed after the backup, and that would run again.
-func dueJobs(m *machine.Machine, now time.Time) (names []string) {
+// recordUnknownRuns applies [jobrecord.RecordRestore] to the jobs of a backup. It returns the sorted names of the jobs that the old
+// cluster may have run after the backup.
+func recordUnknownRuns(m *machine.Machine, now time.Time) (names []string, err error) {
+	var amended []store.Record
 	query := store.Query{Space: store.Keys, Key: jobrecord.KeyPrefix, End: store.PrefixEnd(jobrecord.KeyPrefix)}
 	m.Store().Visit(query, func(key store.Record) bool {
-		if r, err := jobrecord.Parse([]byte(key.Value)); err == nil && isJobDue(r, now) {
-			names = append(names, strings.TrimPrefix(key.Key, jobrecord.KeyPrefix))
+		r, err := jobrecord.Parse([]byte(key.Value))
+		if err != nil || !jobrecord.RecordRestore(&r, now) {
+			return true
+		}
+		key.Key = strings.Clone(key.Key)
+		names = append(names, strings.TrimPrefix(key.Key, jobrecord.KeyPrefix))
+		if value, err := r.Encode(); err == nil { // A job whose record has no room for a run cannot run either.
+			key.Value = string(value)
+			amended = append(amended, key)
 		}
 		return true
 	})
-	return names
-}
-
-// isJobDue reports whether the record has no successful run for the job's current period. A record does not say whether its callers
-// retry, or how late they call, so neither the attempts nor the grace time count.
-func isJobDue(r jobrecord.Record, now time.Time) bool {
-	r.Pause = nil // The job may have been resumed after the backup.
-	summary, ok := jobrecord.Summarize(r)
-	if !ok {
-		return false
-	}
-	last := r.Last()
-	return !summary.NextPeriod.After(now) || (last != nil && !last.Succeeded() && !last.Done)
+	return names, m.AmendKeys(amended)
 }

@@ -155,7 +155,8 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 	if err := writeBackup(s.machine, s.BackupInfo, &old); err != nil {
 		return Restored{}, err
 	}
-	if err := s.resetForNewCell(cfg, true); err != nil {
+	dueJobs, err := s.resetForNewCell(cfg, true)
+	if err != nil {
 		return Restored{}, err
 	}
 	if err := (disk.OS{}).MkdirAll(filepath.Join(cfg.DataDir, KeptDir)); err != nil {
@@ -168,9 +169,9 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 	state := s.machine.Snapshot()
 	defer state.Close()
 	if s.Cell != machine.DefaultCell {
-		return describeRestored(s.machine, cfg), s.replica.Recover(index, term, state, s.knownReplicas)
+		return describeRestored(s.machine, cfg, dueJobs), s.replica.Recover(index, term, state, s.knownReplicas)
 	}
-	err := raftnode.ForceSingleVoter(raftnode.RestoreConfig{
+	err = raftnode.ForceSingleVoter(raftnode.RestoreConfig{
 		Identity: s.id,
 		Address:  cfg.Peer,
 		FS:       disk.OS{},
@@ -181,7 +182,7 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 		Term:     term,
 		State:    state,
 	}, s.members)
-	return describeRestored(s.machine, cfg), err
+	return describeRestored(s.machine, cfg, dueJobs), err
 }
 
 // finishRecovery replaces the old data with the recovered data, if the recovered data is complete. It can be interrupted and

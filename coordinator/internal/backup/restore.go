@@ -85,7 +85,7 @@ type Restored struct {
 	OmittedCells  []string       `json:"omitted_cells,omitempty"`
 	// FormerNodes are the members of the old cluster. They are known only if other cells were restored.
 	FormerNodes []FormerNode `json:"former_nodes,omitempty"`
-	// DueJobs names the jobs whose current period has no successful run in the backup. They can run a second time.
+	// DueJobs names the jobs whose current period has no successful run in the backup. They alert, and do not run again in this period.
 	DueJobs []string `json:"due_jobs,omitempty"`
 }
 
@@ -135,12 +135,13 @@ func (b *Backup) RestoreCluster(cfg RestoreConfig, next func() (*Backup, error))
 func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (Restored, error) {
 	m := b.machine
 	cells := &cellRestore{cfg: cfg, oldDirectory: m.Directory()}
-	if err := b.resetForNewCell(cfg, false); err != nil {
+	dueJobs, err := b.resetForNewCell(cfg, false)
+	if err != nil {
 		return Restored{}, err
 	}
 	index, term := m.Applied()
 	var state *store.Snapshot
-	err := raftnode.RestoreWith(raftnode.RestoreConfig{
+	err = raftnode.RestoreWith(raftnode.RestoreConfig{
 		Identity: raftnode.Identity{Cluster: datadir.ClusterID(cfg.Cluster), Node: datadir.NodeID(cfg.Cluster, cfg.Name), Name: cfg.Name},
 		Address:  cfg.Peer,
 		FS:       disk.OS{},
@@ -162,7 +163,7 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 	if err != nil {
 		return Restored{}, err
 	}
-	r := describeRestored(m, cfg)
+	r := describeRestored(m, cfg, dueJobs)
 	if cfg.Administrator != nil {
 		r.AccessTokens = nil
 	}
@@ -170,18 +171,23 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 	return r, nil
 }
 
-// resetForNewCell gives the state a new random identity, ends its sessions, and advances its counters.
-func (b *Backup) resetForNewCell(cfg RestoreConfig, inPlace bool) error {
+// resetForNewCell gives the state a new random identity, ends its sessions, and advances its counters. It returns the result of
+// recordUnknownRuns.
+func (b *Backup) resetForNewCell(cfg RestoreConfig, inPlace bool) (dueJobs []string, err error) {
 	var incarnation [8]byte
 	if _, err := crand.Read(incarnation[:]); err != nil {
-		return fmt.Errorf("cannot generate a random id for the restored cluster: %w", err)
+		return nil, fmt.Errorf("cannot generate a random id for the restored cluster: %w", err)
 	}
 	renewal := cfg.stateChanges()
 	renewal.CellIncarnation, renewal.Above, renewal.InPlace = binary.LittleEndian.Uint64(incarnation[:])|1, cfg.Above, inPlace
-	return b.machine.Renew(renewal)
+	dueJobs, err = recordUnknownRuns(b.machine, time.UnixMilli(renewal.Millis))
+	if err != nil {
+		return nil, err
+	}
+	return dueJobs, b.machine.Renew(renewal)
 }
 
-func describeRestored(m *machine.Machine, cfg RestoreConfig) Restored {
+func describeRestored(m *machine.Machine, cfg RestoreConfig, dueJobs []string) Restored {
 	return Restored{
 		Cluster:      cfg.Cluster,
 		Name:         cfg.Name,
@@ -189,7 +195,7 @@ func describeRestored(m *machine.Machine, cfg RestoreConfig) Restored {
 		Token:        uint64(m.Token()),
 		Keys:         int(m.Store().Len(store.Keys)),
 		AccessTokens: validAccessTokens(m),
-		DueJobs:      dueJobs(m, time.Now()),
+		DueJobs:      dueJobs,
 		Judges:       m.Rights().Mode().Enabled(),
 	}
 }

@@ -27,7 +27,7 @@ type RestoredCell struct {
 	Authenticates bool `json:"-"`
 	// LongestHold is the longest session TTL plus lock delay in the cell's backup.
 	LongestHold time.Duration `json:"-"`
-	// DueJobs names the jobs whose current period has no successful run in the backup. They can run a second time.
+	// DueJobs names the jobs whose current period has no successful run in the backup. They alert, and do not run again in this period.
 	DueJobs []string `json:"due_jobs,omitempty"`
 }
 
@@ -50,8 +50,8 @@ func cellNames(d *machine.Directory) (names []string) {
 	return names
 }
 
-// Export applies the credentials, blocks and settings of cfg to a backup, and writes the result as the file that a new cell
-// begins with. It ignores the other fields of cfg.
+// Export applies the credentials, blocks and settings of cfg to a backup, records the jobs' runs of unknown outcome, and writes the
+// result as the file that a new cell begins with. It ignores the other fields of cfg.
 func (b *Backup) Export(cfg RestoreConfig, out io.Writer) (RestoredCell, error) {
 	return b.export(cfg.stateChanges(), out)
 }
@@ -61,7 +61,11 @@ func (b *Backup) export(r machine.Renewal, out io.Writer) (RestoredCell, error) 
 	if err := m.Amend(r); err != nil {
 		return RestoredCell{}, fmt.Errorf("cannot apply the restore options to the backup of cell %s: %w", b.Cell, err)
 	}
-	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs(m, time.Now())}
+	dueJobs, err := recordUnknownRuns(m, time.UnixMilli(r.Millis))
+	if err != nil {
+		return RestoredCell{}, err
+	}
+	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs}
 	if r.Administrator == nil {
 		c.AccessTokens = validAccessTokens(m)
 	}
