@@ -49,6 +49,8 @@ func ExplainMissingOutput(last *Run, host string) (text string, isInLog bool) {
 	seeLog := "see the scheduler's log on " + host
 	isSilent := last.Result(false) == ResultFailed // Otherwise the text may have been lost with the machine.
 	switch {
+	case last.Cause == CauseRestored:
+		return "the schedulers' logs show whether the job has run", true
 	case last.Keeps == KeepsOutput && isSilent:
 		return "the command wrote no output", false
 	case last.Keeps == KeepsOutput:

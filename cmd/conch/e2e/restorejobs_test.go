@@ -67,5 +67,6 @@ func TestRestoredJobsAlertAndDoNotRunAgain(t *testing.T) {
 		}
 	}
 	must(t, s.conch(strings.Fields(step)[1:]...).err())
-	must(t, s.conch("jobs", "ls", "--check", "invoices", "finished").err())
+	must(t, s.conch("jobs", "ls", "--check", "invoices").err())
+	must(t, s.conch("jobs", "ls", "--check", "finished").err())
 }
