@@ -310,6 +310,11 @@ func TestEachCheckerDetectsItsInvalidHistories(t *testing.T) {
 			x := &h.Interventions[0]
 			x.Invoke = findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 13 }).Return + 1
 		}},
+		{"beliefs", "two holders after a break that is not forced", func(h *History) { h.Interventions[0].Force = false }},
+		{"beliefs", "a leader still works when its successor starts after a transfer", func(h *History) {
+			successor := findOperation(h, Campaign, func(o *Operation) bool { return o.Session == 16 })
+			findOperation(h, Campaign, func(o *Operation) bool { return o.Session == 15 }).Until = successor.Return + 1
+		}},
 		{"interventions", "a break did not happen", func(h *History) { h.Interventions[0].Token++ }},
 		{"interventions", "a break of another lock", func(h *History) { h.Interventions[0].Name = "x" }},
 		{"interventions", "a broken lock has another end reason", func(h *History) {

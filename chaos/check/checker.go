@@ -59,11 +59,13 @@ const (
 	sequentialHolds = "beliefs after another's"
 	concurrentHolds = "beliefs beside another's"
 
-	tenuresEnded       = "tenures that an operator ended"
-	sessionsEnded      = "sessions that an operator ended"
-	tokensRefused      = "operators refused for their token"
-	tenuresRevoked     = "tenures that ended at the request of an operator or a leader"
-	revocationsNoticed = "clients that were notified of that"
+	tenuresEnded        = "tenures that an operator ended"
+	sessionsEnded       = "sessions that an operator ended"
+	tokensRefused       = "operators refused for their token"
+	tenuresRevoked      = "tenures that ended at the request of an operator or a leader"
+	revocationsNoticed  = "clients that were notified of that"
+	workAfterRevocation = "holders that worked on after an intervention that waits"
+	workAfterForce      = "holders that worked on after a forced intervention"
 
 	resizedRecords = "records of resized semaphores"
 )
@@ -91,7 +93,8 @@ func Checkers() []Checker {
 			[]string{sequentialHolds, concurrentHolds}, checkMutualExclusion},
 		{"interventions",
 			"what an operator ended has ended, no client lost anything that way without a request, and only its holder is notified",
-			[]string{tenuresEnded, sessionsEnded, tokensRefused, tenuresRevoked, revocationsNoticed}, checkInterventions},
+			[]string{tenuresEnded, sessionsEnded, tokensRefused, tenuresRevoked, revocationsNoticed, workAfterRevocation, workAfterForce},
+			checkInterventions},
 		{"resizes", "a resized semaphore has the capacity of its last resize",
 			[]string{resizedRecords}, checkResizes},
 	}

@@ -59,8 +59,8 @@ type Operation struct {
 	Value string
 	Term  uint64 // For Campaign, the leader's term, or 0 if the term is unknown.
 	To    uint64 // For Transfer, the session of the next leader.
-	// Until is when the client stopped believing that it held the grant. At that time the client began the release, was notified of
-	// the grant's end, or passed its own deadline.
+	// Until is when the client stopped working under the grant. At that time the client began the release, had stopped after a
+	// loss, or had used up the time in which it must stop.
 	Until  Time
 	Txn    *Txn
 	Result *Result

@@ -212,7 +212,7 @@ func (s *historyBuilder) addInterventions() {
 	s.h.Sessions = append(s.h.Sessions, Session{ID: 12, Client: "c12", TTL: 5 * ms, Safe: s.now})
 	s.rev++
 	s.endGrant(first, "broken")
-	s.intervene(Intervention{Kind: BreakLock, Name: "w", Token: first})
+	s.intervene(Intervention{Kind: BreakLock, Name: "w", Token: first, Force: true})
 	s.acquire(13, w)
 	s.h.Operations[lost].Until = s.now // The notification arrived a little later.
 	s.h.Notices = append(s.h.Notices, Notice{Client: "c12", Session: 12, Name: "w", Token: first, Ended: "broken", At: s.now})
@@ -223,7 +223,9 @@ func (s *historyBuilder) addInterventions() {
 	s.h.Interventions = append(s.h.Interventions, Intervention{Kind: EndSession, Session: 13, Invoke: asked, Return: s.now, Outcome: Done})
 	s.h.Notices = append(s.h.Notices, Notice{Client: "c13", Session: 13, Ended: "ended", At: s.now})
 	s.lead(14, "crown", "a")
+	lost = len(s.h.Operations) - 1
 	s.removeLeader(Resign, "crown", "broken", 0)
+	s.h.Operations[lost].Until = s.now // The leader took a moment to stop.
 	s.lead(15, "crown", "b")
 	s.removeLeader(Transfer, "crown", "transferred", 16)
 	s.removeLeader(ResignAs, "crown", "released", 0)

@@ -15,11 +15,15 @@ type Intervention struct {
 	Name    string
 	Token   uint64
 	Session uint64 // For Transfer, the session of the next leader.
+	Force   bool   // The intervention does not wait for the holder to stop. Below feature level 7, no intervention waits.
 	Invoke  Time
 	Return  Time
 	Outcome Outcome
 	Code    string
 }
+
+// skipsStop reports whether the next holder may start before the holder has stopped. ResignAs is the leader's own release.
+func (x *Intervention) skipsStop() bool { return x.Force || x.Kind == ResignAs }
 
 // endReason returns the reason that the audit records for a tenure that the intervention ends.
 func (x *Intervention) endReason() string {
@@ -68,12 +72,12 @@ func (t *interventionIndex) forGrant(token, session uint64) []*Intervention {
 	return slices.Concat(t.byToken[token], t.bySession[session])
 }
 
-// earliestRevocation returns the earliest time at which an operator may have revoked a grant. From that time until the holder is
-// notified, only the fencing token protects the resource.
-func (t *interventionIndex) earliestRevocation(token, session uint64) Time {
+// earliestForcedRevocation returns the earliest time at which an operator may have passed a grant on without waiting for its holder. From
+// that time until the holder has stopped, only the fencing token protects the resource.
+func (t *interventionIndex) earliestForcedRevocation(token, session uint64) Time {
 	from := Forever
 	for _, x := range t.forGrant(token, session) {
-		if x.Outcome != Refused {
+		if x.Outcome != Refused && x.skipsStop() {
 			from = min(from, x.Invoke)
 		}
 	}
@@ -85,6 +89,7 @@ func (t *interventionIndex) earliestRevocation(token, session uint64) Time {
 func checkInterventions(h *History, r *reporter) {
 	t := indexInterventions(h)
 	t.checkNotices(h, r)
+	t.countStoppingHolders(h, r)
 	if len(h.Interventions) == 0 || h.AuditFrom == 0 {
 		return
 	}
@@ -104,7 +109,7 @@ func checkInterventions(h *History, r *reporter) {
 			switch {
 			case e == nil || !slices.Contains(e.names, x.Name):
 				r.failf("the intervention ended %q with token %d, which is not in the audit: %+v", x.Name, x.Token, *x)
-			case e.ended != "" && e.ended != x.endReason():
+			case e.ended != "" && e.ended != x.endReason() && (!x.Force || e.ended == "released"): // Force also applies to a lost grant.
 				r.failf("the intervention succeeded, but the tenure of session %d has ended as %q: %+v", e.session, e.ended, *x)
 			default:
 				e.checkEnded(h, timeline, auditEnd, x, r)
@@ -119,6 +124,25 @@ func checkInterventions(h *History, r *reporter) {
 		}
 	}
 	t.checkRevocationsRequested(l, r)
+}
+
+// countStoppingHolders counts the holders that were still working after an intervention. Only those show that the next holder waits.
+func (t *interventionIndex) countStoppingHolders(h *History, r *reporter) {
+	for i := range h.Operations {
+		o := &h.Operations[i]
+		if !o.wasGranted() {
+			continue
+		}
+		for _, x := range t.forGrant(o.Token, o.Session) {
+			switch {
+			case x.Outcome != Done || x.Return < o.Return || x.Return >= o.Until:
+			case x.skipsStop():
+				r.countCase(workAfterForce)
+			default:
+				r.countCase(workAfterRevocation)
+			}
+		}
+	}
 }
 
 // checkEnded checks that every operation after an acknowledged intervention sees the tenure as ended.

@@ -9,8 +9,8 @@ import (
 // checkMutualExclusion compares the intervals in which clients believed that they held a lock. Such a belief lasts from the response
 // to Operation.Until. Elections count as exclusive locks in a separate namespace.
 //
-// A belief only counts until an operator may have revoked the lock. From then on, only the fencing token protects the resource, and
-// checkInterventions checks the holder's notification.
+// A belief counts until the client has stopped, unless an operator has forced the handover. From then on, only the fencing token
+// protects the resource.
 func checkMutualExclusion(h *History, r *reporter) {
 	type belief struct {
 		o     *Operation
@@ -32,7 +32,7 @@ func checkMutualExclusion(h *History, r *reporter) {
 				x.Capacity = h.largestCapacityDuring(o, x)
 			}
 			name := string(kind) + " " + x.Name
-			byName[name] = append(byName[name], belief{o, x, min(o.Until, revocations.earliestRevocation(token, o.Session))})
+			byName[name] = append(byName[name], belief{o, x, min(o.Until, revocations.earliestForcedRevocation(token, o.Session))})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {

@@ -5,7 +5,7 @@ import * as conch from "../../clients/node/conch.mjs";
 
 const spec = JSON.parse(process.env.CONCH_CHAOS_CLIENT);
 const who = { Client: spec.Name };
-const ttlMs = spec.TTL / 1e6, paceMs = 30;
+const ttlMs = spec.TTL / 1e6, paceMs = 30, maxStopMs = 300, promisedStopNs = 5e9;
 const ended = { CLAIM_BROKEN: "broken", CLAIM_TRANSFERRED: "transferred", CLAIM_CANCELLED: "released" };
 
 // What is protected, and for how long it is held at most, as in client.py.
@@ -36,6 +36,7 @@ class Use {
   id = ++uses;
   thing = oneOf(things);
   safe = 0; // until when the client has said that it holds the lock
+  promised = 0; // until when no other holder may start if the lock is lost
   operation = { ...who, Kind: this.thing.elect ? "campaign" : "acquire", Claim: [{ Name: this.thing.name }], Invoke: now() };
 
   async run() {
@@ -71,7 +72,11 @@ class Use {
     say({ Write: this.thing.name, Token: claim.token });
     const end = performance.now() + Math.random() * this.thing.most;
     while (this.believes(claim) && performance.now() < end) await sleep(paceMs / 3);
-    if (!this.believes(claim)) return;
+    if (!this.believes(claim)) {
+      await sleep(Math.random() * maxStopMs);
+      say({ Until: Math.min(now(), this.promised), ID: this.id });
+      return;
+    }
     const given = now();
     say({ Until: Math.min(given, this.safe), ID: this.id });
     say({ Session: { ...this.session(), Closed: given } });
@@ -81,6 +86,7 @@ class Use {
     const at = now(), left = claim.remainingMs();
     if (left > 0) {
       this.safe = at + Math.floor(left * 1e6);
+      this.promised = Math.max(this.safe, at + promisedStopNs);
       say({ Until: this.safe, ID: this.id });
     }
     return left > 0;

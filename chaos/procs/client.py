@@ -1,7 +1,7 @@
 """A client of the run, with clients/python/conch.py: two threads and a task of asyncio that share their locks.
 
-It writes the messages of worker.go to standard output, a line each. A belief lasts for as long as the client says that
-the lock is safe, or until it begins to give the lock back.
+It writes the messages of worker.go to standard output, a line each. A belief lasts until the client begins to give the
+lock back. After a loss it works on for a while, which counts for as long as the lock delay promises.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ import conch
 spec = json.loads(os.environ["CONCH_CHAOS_CLIENT"])
 who = {"Client": spec["Name"]}
 ttl, pace = spec["TTL"] / 1e9, 0.03
+max_stop, promised_stop_ns = 0.3, 5 * 10**9
 chance = random.Random(spec["Seed"])
 ended = {"CLAIM_BROKEN": "broken", "CLAIM_TRANSFERRED": "transferred", "CLAIM_CANCELLED": "released"}
 writing = threading.Lock()
@@ -57,6 +58,7 @@ class Use:
         kind, self.claim, self.most = chance.choice(claims)
         self.operation: Dict[str, Any] = {**who, "Kind": kind, "Claim": [{"Name": self.claim.name}], "Invoke": now()}
         self.safe = 0  # until when the client has said that it holds the lock
+        self.promised = 0  # until when no other holder may start if the lock is lost
         say(Begin=self.operation, ID=self.id)
 
     def steps(self) -> Iterator[float]:
@@ -69,16 +71,22 @@ class Use:
         while self.believes() and time.monotonic() < end:
             yield pace / 3
 
+    def stop_time(self) -> float:
+        return 0 if self.believes() else chance.uniform(0, max_stop)
+
     def gives_back(self) -> None:
         if self.believes():
             at = now()
             say(Until=min(at, self.safe), ID=self.id)
             say(Session={**self.session(), "Closed": at})
+        else:
+            say(Until=min(now(), self.promised), ID=self.id)
 
     def believes(self) -> bool:
         at, left = now(), self.claim.remaining()
         if left > 0:
             self.safe = at + int(left * 1e9)
+            self.promised = max(self.safe, at + promised_stop_ns)
             say(Until=self.safe, ID=self.id)
         return left > 0
 
@@ -123,6 +131,7 @@ def work() -> None:
             if use.claim.acquire(*how):
                 for pause in use.steps():
                     time.sleep(pause)
+                time.sleep(use.stop_time())
                 use.gives_back()
                 use.claim.release()
             else:
@@ -143,7 +152,10 @@ async def task() -> None:
                 for pause in use.steps():
                     await asyncio.sleep(pause)
             finally:
-                use.gives_back()
+                try:
+                    await asyncio.sleep(use.stop_time())
+                finally:
+                    use.gives_back()
 
     while True:
         use = Use()

@@ -16,7 +16,8 @@
 //  1. Clients run the workloads: contended, shared and cached locks, semaphores, try-locks, abandoned waits,
 //     sessions with a TTL of 500 ms, elections, keys and transactions. Some clients stay with one node, some
 //     follow the leader, and some are separate processes, including the Python, Node and Java clients. An operator
-//     breaks locks, removes election leaders, transfers leadership and ends sessions. Watchers and observers
+//     breaks locks, removes election leaders, transfers leadership and ends sessions. A holder that loses its
+//     grant takes a while to stop, and may overlap with the next holder only if the operator has used force. Watchers and observers
 //     follow all changes while the history is compacted. Everything is recorded. Short-lived conch lock and
 //     conch once calls with default flags, in a second cell, must succeed
 //     whenever a quorum is healthy for their whole timeout. Sharded workers in that cell restart and are cut off,
@@ -25,7 +26,7 @@
 //     links are cut in one or both directions, flap or drop packets; client and peer connections break; Raft
 //     leadership moves; power fails; an fsync fails; log output is not read; clients are paused or killed.
 //     The schedule covers every kind of fault before it deliberately repeats one.
-//  3. Periodically, and at the end, all faults heal, and every client must make progress within 15 seconds.
+//  3. Periodically, and at the end, all faults heal, and every client must make progress within 15 seconds and the default lock delay.
 //     The shards must be spread evenly by then.
 //     Finally, package check verifies the whole history, and the nodes are shut down.
 //

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // allClients returns the in-process clients and the clients that run as separate processes.
@@ -22,8 +23,9 @@ func (r *runner) allClients() []*worker {
 	return out
 }
 
-// progressTimeout is how soon every client must be served after all faults have healed. Host stalls do not count.
-const progressTimeout = 15 * time.Second
+// progressTimeout is how soon every client must be served after all faults have healed. Host stalls do not count. The clients in other
+// languages have the default lock delay, which keeps the locks of a killed client for longer.
+const progressTimeout = 15*time.Second + sdk.DefaultLockDelay
 
 // maxProgressWait is the longest time that a client may stay unserved after all faults have healed, including stalls of the host.
 const maxProgressWait = 3 * time.Minute

@@ -128,6 +128,9 @@ const minFullCoverageRun = 5 * time.Minute
 // checkGCPercent limits garbage to a quarter of the live heap, because a history of millions of operations takes gigabytes.
 const checkGCPercent = 25
 
+// firstWaitingLevel is the feature level from which an intervention waits for the holder to stop.
+const firstWaitingLevel = 7
+
 // verifyRun checks the history, the lost sessions, and that all nodes have the same state.
 func (r *runner) verifyRun(ctx context.Context, report *report) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -173,6 +176,11 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	}
 	if h.Interventions == nil {
 		h.Interventions = []check.Intervention{} // A non-nil list tells the checkers that the run had an operator.
+	}
+	if status, err := r.admin.Status(ctx); err == nil && status.Level < firstWaitingLevel {
+		for i := range h.Interventions {
+			h.Interventions[i].Force = true
+		}
 	}
 	result := check.RunAll(h)
 	report.historySize, report.revisions, report.checked = len(h.Operations), h.AuditTo, result.Counts

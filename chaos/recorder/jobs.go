@@ -35,7 +35,7 @@ var jobs = map[Job]func(*Worker, context.Context){
 	JobCachedLocks:   (*Worker).useCachedLocks,
 }
 
-// The operator revokes this lock and this election. Until the holder is notified, only the fencing token protects the resource.
+// The operator revokes this lock and this election.
 const (
 	RevocableLock     = "brittle"
 	RevocableElection = "contested"

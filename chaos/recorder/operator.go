@@ -21,7 +21,7 @@ type Operator struct {
 }
 
 // Run repeatedly revokes RevocableLock and RevocableElection until ctx ends. In one of three cases, the holder is isolated during the
-// revocation. Run also resizes a semaphore.
+// revocation. Some revocations are forced, at once or while the holder is stopping. Run also resizes a semaphore.
 func (p *Operator) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		Sleep(ctx, time.Duration(50+p.Rand.IntN(700))*time.Millisecond)
@@ -64,10 +64,20 @@ func (p *Operator) revokeGrant(ctx, short context.Context, x check.Intervention,
 	}
 	x = p.sendIntervention(short, x)
 	p.Journal.Count(interventionCounter(x))
+	if x.Outcome == check.Done && canForce(x.Kind) && !x.Force && p.Rand.IntN(4) == 0 {
+		Sleep(ctx, time.Duration(p.Rand.IntN(200))*time.Millisecond)
+		forced := x
+		forced.Force = true
+		p.Journal.Count(interventionCounter(p.sendIntervention(short, forced)))
+	}
 	if heal != nil && x.Outcome == check.Done {
 		p.Journal.Count("taken away while its holder was cut off")
 		Sleep(ctx, time.Duration(20+p.Rand.IntN(1500))*time.Millisecond)
 	}
+}
+
+func canForce(kind check.Kind) bool {
+	return kind == check.BreakLock || kind == check.EndSession || kind == check.Resign
 }
 
 // pickIntervention picks a random way to end the current tenure of the lock or the election: break the lock, resign, transfer, or end
@@ -106,6 +116,7 @@ func (p *Operator) pickIntervention(ctx context.Context, lock, election string) 
 	case check.ResignAs, check.EndSession:
 		x.Session = uint64(holder)
 	}
+	x.Force = canForce(x.Kind) && p.Rand.IntN(4) == 0
 	return x, holder
 }
 
@@ -113,16 +124,17 @@ func (p *Operator) pickIntervention(ctx context.Context, lock, election string) 
 func (p *Operator) sendIntervention(ctx context.Context, x check.Intervention) check.Intervention {
 	name, token := x.Name, sdk.Token(x.Token)
 	const why = "it is late"
+	how := sdk.Intervention{Reason: why, Force: x.Force}
 	x.Invoke = p.Now()
 	id := p.Journal.beginIntervention(x)
 	var err error
 	switch x.Kind {
 	case check.BreakLock:
-		err = p.SDK.BreakLock(ctx, name, token, why)
+		_, err = p.SDK.BreakLockWithResult(ctx, name, token, how)
 	case check.EndSession:
-		err = p.SDK.EndSession(ctx, sdk.SessionID(x.Session), why)
+		_, err = p.SDK.EndSessionWithResult(ctx, sdk.SessionID(x.Session), how)
 	case check.Resign:
-		err = p.SDK.ResignElection(ctx, name, token, why)
+		_, err = p.SDK.ResignElectionWithResult(ctx, name, token, how)
 	case check.ResignAs:
 		err = p.SDK.ResignAs(ctx, name, sdk.SessionID(x.Session), token, why)
 	case check.Transfer:
@@ -144,6 +156,9 @@ const InterventionCounterPrefix = "operators: "
 func interventionCounter(x check.Intervention) string {
 	switch x.Outcome {
 	case check.Done:
+		if x.Force {
+			return InterventionCounterPrefix + "forced " + string(x.Kind)
+		}
 		return InterventionCounterPrefix + string(x.Kind)
 	case check.Refused:
 		return "operators refused: " + x.Code

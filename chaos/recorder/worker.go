@@ -13,6 +13,13 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
+const (
+	// sessionLockDelay is the time that a worker gets to stop. It is short, so that a handover that comes too early is noticed.
+	sessionLockDelay = 500 * time.Millisecond
+	// maxStopTime limits how long a worker goes on after it has lost a grant.
+	maxStopTime = 300 * time.Millisecond
+)
+
 // Worker repeats one job, such as contending for a lock. It has its own session, and opens a new session when that session is lost.
 type Worker struct {
 	Client
@@ -83,7 +90,7 @@ func (w *Worker) currentSession(ctx context.Context) *sdk.Session {
 func (w *Worker) openSession(ctx context.Context, ttl time.Duration) *sdk.Session {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	s, err := w.SDK.NewSession(ctx, sdk.WithTTL(ttl))
+	s, err := w.SDK.NewSession(ctx, sdk.WithTTL(ttl), sdk.WithSessionLockDelay(sessionLockDelay))
 	if err != nil {
 		w.Sink.Count("sessions not opened")
 		return nil
@@ -106,20 +113,30 @@ type heldGrant interface {
 	Deadline() time.Time
 }
 
-// Hold holds a grant for a duration, or until the grant is lost or the worker must yield. It writes to the resources that the grant
-// protects, and records until when the client believed that it held the grant.
+// Hold holds a grant for a duration, or until the grant is lost or the worker must yield. After a loss, the worker takes a while to stop.
+// Hold writes to the resources that the grant protects, and records until when the client worked under the grant.
 func (w *Worker) Hold(ctx context.Context, g heldGrant, hold time.Duration, protected ...string) {
 	w.writeProtected(g, protected)
-	w.awaitEndOfHold(ctx, g, hold)
+	lastHeld := w.awaitEndOfHold(ctx, g, hold)
 	w.writeProtected(g, protected)
-	w.Sink.Until(g.ID(), w.believedHeldUntil(g))
-	err := g.Err()
+	now, err := w.Now(), g.Err()
 	if err == nil {
+		w.Sink.Until(g.ID(), now)
 		return
+	}
+	// A paused worker stops too late, so only the time that the lock delay promises counts. The deadline of a revoked grant means
+	// nothing, because its session may still be renewed.
+	var promised check.Time
+	if lastHeld != 0 {
+		promised = lastHeld + sessionLockDelay
 	}
 	if w.RecordRevocation(g.Session(), g.Name(), g.Token(), err) {
 		w.Sink.Count("notified of an end by an operator")
+	} else {
+		promised = max(promised, w.toHistoryTime(g.Deadline()))
 	}
+	Sleep(ctx, rand.N(maxStopTime)) // Several goroutines may hold a cached lock, and w.Rand is not safe for concurrent use.
+	w.Sink.Until(g.ID(), min(w.Now(), promised))
 	for _, n := range protected { // Write like a process that was paused and has not noticed the loss.
 		if w.Sink.Write(n, g.Token()) != nil {
 			w.Sink.Count("late writes refused for their token")
@@ -130,31 +147,25 @@ func (w *Worker) Hold(ctx context.Context, g heldGrant, hold time.Duration, prot
 // yieldCheckInterval is how often a worker that holds a grant calls MustYield.
 const yieldCheckInterval = 100 * time.Millisecond
 
-func (w *Worker) awaitEndOfHold(ctx context.Context, g heldGrant, hold time.Duration) {
+// awaitEndOfHold returns the last time at which the worker saw that it held the grant, or 0 if it never did.
+func (w *Worker) awaitEndOfHold(ctx context.Context, g heldGrant, hold time.Duration) (lastHeld check.Time) {
 	ctx, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
 	for {
+		if now := w.Now(); g.Err() == nil {
+			lastHeld = now
+		}
 		select {
 		case <-ctx.Done():
-			return
+			return lastHeld
 		case <-g.Done():
-			return
+			return lastHeld
 		case <-time.After(yieldCheckInterval):
 			if w.MustYield != nil && w.MustYield() {
-				return
+				return lastHeld
 			}
 		}
 	}
-}
-
-// believedHeldUntil returns until when the client believed that it held the grant. That is now, or the grant's deadline, which may
-// have passed while the client was paused.
-func (w *Worker) believedHeldUntil(g heldGrant) check.Time {
-	until := w.Now()
-	if g.Err() != nil {
-		until = min(until, w.toHistoryTime(g.Deadline()))
-	}
-	return until
 }
 
 // HolderRejectedCounter counts writes that the resource rejected although the client held the lock before and after the write. Such a

@@ -16,6 +16,8 @@ final class ChaosClient {
   private static final String WHO = "\"Client\":\"" + SPEC.get("Name") + "\"";
   private static final long TTL_NANOS = (Long) SPEC.get("TTL");
   private static final int PACE_MILLIS = 30;
+  private static final int MAX_STOP_MILLIS = 300;
+  private static final long PROMISED_STOP_NANOS = TimeUnit.SECONDS.toNanos(5);
   private static final Map<String, String> ENDED =
       Map.of("CLAIM_BROKEN", "broken", "CLAIM_TRANSFERRED", "transferred", "CLAIM_CANCELLED", "released");
   private static final List<Thing> THINGS = List.of(
@@ -31,6 +33,8 @@ final class ChaosClient {
   private Lease held;
   /** Until when the client has said that it holds the lock. */
   private long safe;
+  /** Until when no other holder may start if the lock is lost. */
+  private long promised;
 
   private record Thing(String name, int maxHoldMillis, boolean isElection) {}
 
@@ -139,6 +143,22 @@ final class ChaosClient {
       long given = now();
       say("\"Until\":%d,\"ID\":%d", Math.min(given, safe), id);
       say("\"Session\":{%s,\"Closed\":%d}", session(), given);
+    } else {
+      stopSlowly();
+    }
+  }
+
+  /** Works on for a while after a loss, even if the thread is interrupted. */
+  private void stopSlowly() {
+    long end = now() + TimeUnit.MILLISECONDS.toNanos(random(MAX_STOP_MILLIS));
+    boolean isInterrupted = false;
+    while (now() < end) {
+      isInterrupted |= Thread.interrupted();
+      LockSupport.parkNanos(end - now());
+    }
+    say("\"Until\":%d,\"ID\":%d", Math.min(now(), promised), id);
+    if (isInterrupted) {
+      Thread.currentThread().interrupt();
     }
   }
 
@@ -147,6 +167,7 @@ final class ChaosClient {
     Duration left = held.remaining();
     if (!left.isZero()) {
       safe = at + left.toNanos();
+      promised = Math.max(safe, at + PROMISED_STOP_NANOS);
       say("\"Until\":%d,\"ID\":%d", safe, id);
     }
     return !left.isZero();
