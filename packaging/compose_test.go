@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -103,7 +104,7 @@ func TestComposeClusterBecomesHealthy(t *testing.T) {
 	// The first service listens on 127.0.0.1, which is where the health check connects inside a container.
 	script += "timeout 120 sh -c 'until " + healthChecks[0] + "; do sleep 0.1; done'\n" +
 		"conch lock first --endpoints n2:7654 -- sh -c 'echo token $CONCH_TOKEN'"
-	if out := runInRoot(t, root, script); !strings.Contains(out, "token 1\n") {
-		t.Errorf("the output lacks \"token 1\", want the cluster to grant a lock:\n%s", out)
+	if out := runInRoot(t, root, script); !regexp.MustCompile(`token \d+\n`).MatchString(out) {
+		t.Errorf("the output lacks a token, want the cluster to grant a lock:\n%s", out)
 	}
 }

@@ -103,7 +103,7 @@ func runDemo(ctx context.Context, endpoints []string, binary string, ttl time.Du
 	if err := members.stopAll(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return checkNumbers(numbers, []string{"a", "c", "b"}, ttl+loadAllowance, lines)
+	return checkNumbers(numbers, []string{"a", "c", "b"}, ttl+sdk.DefaultLockDelay+loadAllowance, lines)
 }
 
 // checkNumbers verifies that the numbers increase, that they came from the primaries in the expected order, and that each new primary

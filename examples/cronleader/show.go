@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/cluster"
 )
 
@@ -91,8 +92,8 @@ func runDemo(ctx context.Context, s settings, binary string, kills int, out io.W
 		if err != nil {
 			return err
 		}
-		logf("*** %s took over with token %d, %v after the previous tick; the TTL is %v",
-			next.worker, next.token, next.due.Sub(last.due), s.ttl)
+		logf("*** %s took over with token %d, %v after the previous tick; the TTL is %v, and the lock delay %v",
+			next.worker, next.token, next.due.Sub(last.due), s.ttl, sdk.DefaultLockDelay)
 	}
 	if _, err := workers.waitForTicks(ctx, db, count+ticksPerPhase); err != nil {
 		return err
@@ -102,7 +103,7 @@ func runDemo(ctx context.Context, s settings, binary string, kills int, out io.W
 	if err := workers.stopAll(syscall.SIGTERM); err != nil {
 		return err
 	}
-	return checkRuns(ctx, s, s.ttl+2*s.every+loadAllowance, lines)
+	return checkRuns(ctx, s, s.ttl+sdk.DefaultLockDelay+2*s.every+loadAllowance, lines)
 }
 
 // workerGroup manages the workers' processes.

@@ -110,7 +110,9 @@ func TestConsulHolderIsNotifiedWhenOperatorBreaksLock(t *testing.T) {
 	lost, err := l.Lock(nil)
 	must(t, err)
 	defer l.Unlock()
-	c.runConch("", "locks", "break", "consul/jobs/leader", "--token", "1", "--reason", "a test")
+	pair, _, err := consulClient(t, c.Endpoints()[0], token).KV().Get("jobs/leader", nil)
+	must(t, err)
+	c.runConch("", "locks", "break", "consul/jobs/leader", "--token", fmt.Sprint(pair.LockIndex), "--reason", "a test")
 	select {
 	case <-lost:
 	case <-timeoutContext(t).Done():

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -58,8 +59,9 @@ func httpPost(url string) (string, error) {
 
 // fencedResource is the resource that the lock protects. The resource checks the fencing token of every write.
 type fencedResource struct {
-	began chan sdk.Token // receives the token of each writer that starts
-	gate  chan struct{}  // closed when the first writer may write
+	began    chan sdk.Token // receives the token of each writer that starts
+	gate     chan struct{}  // closed when the first writer may write
+	hasBegun atomic.Bool    // the first writer has started
 
 	mu       sync.Mutex
 	guard    fence.Guard
@@ -76,8 +78,9 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	token := sdk.Token(n)
 	if req.URL.Path == "/begin" {
+		isFirst := r.hasBegun.CompareAndSwap(false, true)
 		r.began <- token
-		if token == 1 {
+		if isFirst {
 			select {
 			case <-r.gate:
 			case <-req.Context().Done():
@@ -100,8 +103,8 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 func TestLateWriteOfPausedHolderIsRejectedByFencingToken(t *testing.T) {
 	t.Parallel()
-	checkLateWriteIsRejected(t, "10m", func(c *cluster.Cluster) {
-		args := []string{"locks", "break", "resource", "--token=1", "--reason=test", endpointsFlag(c)}
+	checkLateWriteIsRejected(t, "10m", func(c *cluster.Cluster, token sdk.Token) {
+		args := []string{"locks", "break", "resource", fmt.Sprint("--token=", token), "--force", "--reason=test", endpointsFlag(c)}
 		must(t, runConch(timeoutContext(t, time.Minute), "", nil, args...).err())
 	})
 }
@@ -109,12 +112,12 @@ func TestLateWriteOfPausedHolderIsRejectedByFencingToken(t *testing.T) {
 func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for a session to expire")
 	testenv.RequireIdle(t, "the holder must start within a TTL of 3 s")
-	checkLateWriteIsRejected(t, "3s", func(*cluster.Cluster) {})
+	checkLateWriteIsRejected(t, "3s", func(*cluster.Cluster, sdk.Token) {})
 }
 
 // checkLateWriteIsRejected pauses a holder and all its processes, and calls whilePaused. The next holder must acquire the lock, and
 // the first holder's late write must be rejected.
-func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluster.Cluster)) {
+func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluster.Cluster, sdk.Token)) {
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
 	}
@@ -125,9 +128,7 @@ func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluste
 
 	// 1. The first holder has started.
 	first := lockWriter(t, c, server.URL, "--ttl="+ttl, "--kill-after=1m", "--lock-delay=0s")
-	if token := first.awaitStart(t, r); token != 1 {
-		t.Fatalf("the first token of a new cell is %d, want 1", token)
-	}
+	stale := first.awaitStart(t, r)
 
 	// 2. The first holder is paused: conch, its guard and the command.
 	family := append([]int{first.cmd.Process.Pid}, descendantPIDs(t, first.cmd.Process.Pid)...)
@@ -135,12 +136,13 @@ func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluste
 		t.Fatalf("the first holder has the process IDs %v, want at least 3: conch, its supervisor process and the command", family)
 	}
 	signalAll(t, family, syscall.SIGSTOP)
-	whilePaused(c)
+	whilePaused(c, stale)
 
 	// 3. The second holder acquires the lock and writes.
 	second := lockWriter(t, c, server.URL)
-	if token := second.awaitStart(t, r); token != 2 {
-		t.Fatalf("the second holder has the fencing token %d, want 2", token)
+	current := second.awaitStart(t, r)
+	if current != stale+1 {
+		t.Fatalf("the second holder has the fencing token %d, want %d", current, stale+1)
 	}
 	if code := second.waitForExit(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
 		t.Errorf("the second holder exited with code %d and printed %q, want 0 and HTTP status 200; stderr: %s",
@@ -165,8 +167,8 @@ func checkLateWriteIsRejected(t *testing.T, ttl string, whilePaused func(*cluste
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if fmt.Sprint(r.written, r.refused) != "[2] [1]" {
-		t.Errorf("the resource accepted the tokens %v and rejected %v, want [2] and [1]", r.written, r.refused)
+	if fmt.Sprint(r.written, r.refused) != fmt.Sprintf("[%d] [%d]", current, stale) {
+		t.Errorf("the resource accepted the tokens %v and rejected %v, want [%d] and [%d]", r.written, r.refused, current, stale)
 	}
 }
 

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -140,14 +141,16 @@ func TestGitLabExampleDeploysCompetingPipelinesOneAfterTheOther(t *testing.T) {
 	runJobs(first, jobs[:1])
 	var running sync.WaitGroup
 	running.Go(func() { runJobs(second, jobs) })
+	var want string
 	waitFor(t, "the second lock job", func() bool {
 		info, err := r.client.ShowLock(t.Context(), "deploy")
+		want = fmt.Sprintf("%d\n%d\n", info.Token, info.Token+1)
 		return err == nil && info.WaiterCount == 1
 	})
 	runJobs(first, jobs[1:])
 	running.Wait()
-	if deployed, err := os.ReadFile(resource); err != nil || string(deployed) != "1\n2\n" {
-		t.Errorf("the deployments recorded the tokens %q (read error: %v), want %q", deployed, err, "1\n2\n")
+	if deployed, err := os.ReadFile(resource); err != nil || string(deployed) != want {
+		t.Errorf("the deployments recorded the tokens %q (read error: %v), want %q", deployed, err, want)
 	}
 	r.runCommand(0, "acquire deploy --try")
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -88,9 +89,10 @@ func TestSecretsDoNotAppearInLogsMetricsOrCommandOutput(t *testing.T) {
 	if err := holder.Start(); err != nil {
 		t.Fatal(err)
 	}
+	var lock struct{ Token json.Number }
 	waitFor(t, "the lock to be held", func() bool {
 		out, _ := command("admin.token", "", "locks", "show", "held", "-o", "json").Output()
-		return bytes.Contains(out, []byte(`"token":`)) && bytes.Contains(out, []byte(`"session":`))
+		return json.Unmarshal(out, &lock) == nil && bytes.Contains(out, []byte(`"session":`))
 	})
 	processes := map[string]int{"conch lock": holder.Process.Pid}
 	for _, n := range c.Nodes() {
@@ -101,7 +103,7 @@ func TestSecretsDoNotAppearInLogsMetricsOrCommandOutput(t *testing.T) {
 			outputs["the command line of "+name] = line
 		}
 	}
-	run(false, "admin.token", "", "locks", "break", "held", "--token", "1", "--reason", "a test")
+	run(false, "admin.token", "", "locks", "break", "held", "--token", lock.Token.String(), "--reason", "a test")
 	_ = holder.Wait() // The error is expected, because the holder has lost its lock.
 	outputs["conch lock"] = said.Bytes()
 	run(false, "admin.token", "", "kv", "del", "planted", "--prefix")

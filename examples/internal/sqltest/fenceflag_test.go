@@ -98,7 +98,7 @@ func testFailedSteps(t *testing.T, b bank) {
 	} {
 		b.with(env).expect(t, "conch lock deposits"+flags, 126, want)
 	}
-	execAll(t, b.db, "UPDATE conch_fence SET token = 1000000")
+	execAll(t, b.db, "UPDATE conch_fence SET token = token + 1000000")
 	b.expect(t, "conch lock deposits"+flags, 126, "If the Conch cluster was recreated")
 	b.expect(t, "conch lock deposits --try -- true", 0, "")
 	b.wantNotStarted(t)
@@ -154,7 +154,7 @@ func testLossDuringAdvance(t *testing.T, b bank) {
 	holder := b.startBlocked(t, "conch lock deposits --lock-delay 1h --fence -- touch started")
 	var token int
 	name := "SELECT application_name FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'conch:%'"
-	requireNoError(t, b.db.QueryRow("SELECT substr(("+name+"), 7)::int").Scan(&token))
+	requireNoError(t, b.db.QueryRow("SELECT substr(("+name+"), 7)::bigint").Scan(&token))
 	b.expect(t, fmt.Sprint("conch locks break deposits --reason test --token ", token), 0, "")
 	holder.wantExit(t, 70, "lost lock deposits before touch was started")
 	b.wantAdvanceCanceled(t)

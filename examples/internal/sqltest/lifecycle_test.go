@@ -261,7 +261,7 @@ func TestFencedHoldersOutlastRestartAndFailover(t *testing.T) {
 	// 2. The replica lacks their advances, and one shard has a newer holder.
 	worker.signal(t, syscall.SIGSTOP)
 	requireNoError(t, b.rig.FailOver())
-	const newer = 1_000_000
+	const newer = 1 << 52
 	execAll(t, b.db, fmt.Sprintf("CALL conch_fence_advance('orders/1', %d)", newer))
 	worker.signal(t, syscall.SIGCONT)
 	holder.await(t, "advanced again")
