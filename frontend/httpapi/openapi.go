@@ -59,6 +59,15 @@ var errorSchema = jsonObject{
 		"holder_labels":  jsonObject{"type": "object", "additionalProperties": jsonObject{"type": "string"}},
 		"retry_after_ms": jsonObject{"type": "integer", "format": "int64"}, "revision": jsonObject{"type": "integer", "format": "int64"},
 		"leader_endpoint": jsonObject{"type": "string"},
+		"stopping": jsonObject{
+			"type": "object", "description": "a former holder that keeps its place until it has stopped",
+			"properties": jsonObject{
+				"session": jsonObject{"type": "integer", "format": "int64"}, "token": jsonObject{"type": "integer", "format": "int64"},
+				"labels":        jsonObject{"type": "object", "additionalProperties": jsonObject{"type": "string"}},
+				"remaining_ms":  jsonObject{"type": "integer", "format": "int64"},
+				"last_heard_ms": jsonObject{"type": "integer", "format": "int64"},
+			},
+		},
 	},
 }
 

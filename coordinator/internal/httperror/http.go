@@ -26,6 +26,16 @@ type jsonError struct {
 	Revision     uint64            `json:"revision,omitempty"`
 	Leader       string            `json:"leader_endpoint,omitempty"`
 	Endpoints    []string          `json:"endpoints,omitempty"`
+	Stopping     *jsonStopping     `json:"stopping,omitempty"`
+}
+
+// jsonStopping is the JSON form of the [api.StoppingHolder] in an error.
+type jsonStopping struct {
+	Session     uint64            `json:"session"`
+	Token       uint64            `json:"token"`
+	Labels      map[string]string `json:"labels,omitempty"`
+	RemainingMs uint64            `json:"remaining_ms"`
+	LastHeardMs uint64            `json:"last_heard_ms"`
 }
 
 // WriteHTTPError is [WriteHTTP] for an error from [apierror.Wrap]. Any other error gets the status 404.
@@ -63,6 +73,12 @@ func JSON(e *api.Error) []byte {
 	if ms := e.GetSinceUnixMs(); ms != 0 {
 		t := time.UnixMilli(ms).UTC()
 		out.Since = &t
+	}
+	if s := e.GetStopping(); s != nil {
+		out.Stopping = &jsonStopping{
+			Session: s.GetSession(), Token: s.GetToken(), Labels: s.GetLabels(),
+			RemainingMs: s.GetRemainingMs(), LastHeardMs: s.GetLastHeardMs(),
+		}
 	}
 	text, _ := json.Marshal(out) // marshaling strings and numbers cannot fail
 	return text
