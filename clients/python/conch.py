@@ -275,7 +275,7 @@ class ConchError(Exception):
         super().__init__(f"{message} ({code})")
         self.code = code
         self.message = message
-        self.details = dict(details or {})  # such as holder, since and holder_labels
+        self.details = dict(details or {})  # such as holder, since, holder_labels and stopping
 
     def __reduce__(self) -> Tuple[Any, ...]:
         return type(self), (self.code, self.message, self.details)  # a pool of processes hands it to the parent
@@ -961,7 +961,25 @@ def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
         details["since"] = _format_time(int(error["sinceUnixMs"]))
     if "holderLabels" in error:
         details["holder_labels"] = error["holderLabels"]
+    if "stopping" in error:
+        names = {"session": "session", "token": "token", "remaining_ms": "remainingMs", "last_heard_ms": "lastHeardMs"}
+        numbers = {name: int(error["stopping"].get(field, 0)) for name, field in names.items()}
+        details["stopping"] = {**numbers, "labels": error["stopping"]["labels"]} if "labels" in error["stopping"] else numbers
     return details
+
+
+def _describe_rejection(details: Mapping[str, Any]) -> str:
+    """Return the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping."""
+    text: str = details["message"]
+    if "holder" in details and f"session {details['holder']}" not in text:
+        text += f"; held by session {details['holder']} with token {details.get('token', 0)}"
+    if details.get("holder_labels"):
+        text += ", " + " ".join(f"{k}={v}" for k, v in sorted(details["holder_labels"].items()))
+    if stopping := details.get("stopping"):
+        who = stopping.get("labels", {}).get("host") or f"session {stopping['session']}"
+        left, silent = math.ceil(stopping.get("remaining_ms", 0) / 1000), stopping.get("last_heard_ms", 0) // 1000
+        text += f"; {who} is stopping, and keeps its place until it confirms its stop, or for {left} s (last heard {silent} s ago)"
+    return text
 
 
 def _path(kind: str, name: str) -> str:
@@ -1012,6 +1030,8 @@ _Duration = Union[float, timedelta]  # a number counts seconds
 _OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
 _Factory = TypeVar("_Factory", bound=Callable[..., Any])
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
+_MIN_TTL, _MAX_TTL = 0.5, 86400.0  # seconds, as the cluster allows
+_DEFAULT_LOCK_DELAY = 5.5  # seconds; a holder that has lost its lock gets 5 s to stop
 
 
 @dataclass(frozen=True)
@@ -1022,9 +1042,10 @@ class _Options:
     name: str
     fields: Mapping[str, Any]  # of the request
     wait: Optional[float]
-    ttl: float
+    ttl: float  # that the client counts
+    session_ttl: float  # that the cluster counts; it may include the default lock delay
     on_lost: _OnLost
-    cancel_on_loss: bool
+    cancel_on_loss: Optional[bool]  # None: only async with is cancelled
 
     @property
     def items(self) -> List[Mapping[str, Any]]:
@@ -1126,9 +1147,11 @@ def _millis(name: str, option: str, duration: _Duration) -> int:
 
 
 def _claim_fields(
-    name: str, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_least: _Duration, at_most: _Duration
+    name: str, labels: Optional[Mapping[str, str]], lock_delay: Optional[_Duration], at_least: _Duration, at_most: _Duration
 ) -> Dict[str, Any]:
     """Return the request fields for the options that locks and elections have in common."""
+    if lock_delay is None:
+        lock_delay = _DEFAULT_LOCK_DELAY if _seconds(at_most) else 0  # a longer session would not extend the maximum hold time
     fields = {
         "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
         "lockDelayMs": _millis(name, "lock_delay", lock_delay),
@@ -1136,6 +1159,13 @@ def _claim_fields(
         "atMostMs": _millis(name, "at_most", at_most),
     }
     return {field: value for field, value in fields.items() if value}
+
+
+def _session_ttl(ttl: float, lock_delay: Optional[_Duration], fields: Mapping[str, Any]) -> float:
+    """Return the TTL to request. The default lock delay is a longer session, because a claim's delay costs memory and a request."""
+    if lock_delay is not None or "lockDelayMs" in fields or not _MIN_TTL <= ttl <= _MAX_TTL:  # the cluster rejects such a TTL
+        return ttl
+    return min(ttl + _DEFAULT_LOCK_DELAY, _MAX_TTL)
 
 
 def _labels() -> Mapping[str, str]:
@@ -2322,7 +2352,8 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
-        self.session_over = False  # the cluster has ended the session; the claim ends as soon as the reason is known, or overdue
+        # The code and text of an end that the cluster has reported. The claim ends as soon as the reason is known, or overdue.
+        self.reported_end: Optional[Tuple[str, str]] = None
         self.reason_unknown = False  # the loss was reported without its cause, so the release asks again
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
@@ -2354,11 +2385,11 @@ class _HoldState:
         self.ended.set()
         self._on_end()
 
-    def end_if_session_over(self) -> None:
-        """Stop waiting for the reason why the cluster has ended the session."""
-        if self.session_over and self.is_live():
+    def end_if_reported(self) -> None:
+        """Stop waiting for the reason why the cluster has ended the claim or its session."""
+        if self.reported_end and self.is_live():
             self.reason_unknown = True
-            self.end("SESSION_OVER", "the cluster has ended the session")
+            self.end(*self.reported_end)
 
     def compare(self) -> Dict[str, Any]:
         """Return the condition of a transaction that the claim is held."""
@@ -2398,22 +2429,36 @@ class _Observer:
             self.interrupter.interrupt()
 
     def expire(self) -> None:
-        """End the claim because the cluster has ended its session. A short lookup of the reason comes first, on another thread."""
-        hold = self.hold
-        known, hold.session_over, hold.renewing = hold.session_over, True, False
-        if not hold.token:
-            hold.end_if_session_over()
-        elif not known and hold.is_live():
-            until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow histories do not add up
-            _workers().loss_reasons.submit(_Job(functools.partial(self._end_with_reason, until)), inline=True)
+        """End the claim because the cluster has ended its session."""
+        self._end_after_lookup("SESSION_OVER", "the cluster has ended the session", self._end_with_operator_reason)
 
-    def _end_with_reason(self, until: float) -> None:
-        try:
-            reason = self.read_operator_reason(until)
-            if reason:
-                self.hold.end("SESSION_OVER", reason)
-        finally:
-            self.hold.end_if_session_over()
+    def revoke(self) -> None:
+        """End the claim because the cluster has taken its grant away, although its session lives."""
+        self._end_after_lookup("NOT_HOLDER", "another may hold it", lambda until: self._ask_for_end(until - _now()))
+
+    def _end_after_lookup(self, code: str, why: str, end_with_reason: Callable[[float], None]) -> None:
+        """Stop the keep-alives, and end the claim. A short lookup of the reason comes first, on another thread."""
+        hold = self.hold
+        known, hold.reported_end, hold.renewing = hold.reported_end, (code, why), False
+        until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow lookups do not add up
+
+        def look_up() -> None:
+            try:
+                with contextlib.suppress(ConchError):
+                    if _now() < until:
+                        end_with_reason(until)
+            finally:
+                hold.end_if_reported()
+
+        if not hold.token:
+            hold.end_if_reported()
+        elif not known and hold.is_live():
+            _workers().loss_reasons.submit(_Job(look_up), inline=True)
+
+    def _end_with_operator_reason(self, until: float) -> None:
+        reason = self.read_operator_reason(until)
+        if reason:
+            self.hold.end("SESSION_OVER", reason)
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -2435,7 +2480,7 @@ class _Observer:
                 hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
                 raise
             finally:
-                if held is False and not hold.session_over:  # also if the request for the reason was rejected
+                if held is False and not hold.reported_end:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
 
     def _listen(self) -> None:
@@ -2764,8 +2809,11 @@ class _KeepAlive:
             return
         self._on_answer()
         alive = {a["session"] for a in answer.get("alive", [])}
+        lost = set(answer.get("lost", []))  # the cluster has not extended the time that these holders have to stop
         for observer in self.observers:
-            if observer.hold.session in alive:
+            if observer.hold.session in lost:
+                observer.revoke()
+            elif observer.hold.session in alive:
                 observer.hold.extend(self._sent)
                 observer.follow()
             else:
@@ -3124,7 +3172,7 @@ class _Runtimes:
 # ---- _term_reason.py ----
 # How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
 
-_FAILED, _STOPPED = "failed: ", "stopped"
+_FAILED, _STOPPED, _LOST = "failed: ", "stopped", "lost"
 _MAX_TYPE_NAME = 50  # characters, so that a reason stays within the cluster's 256 bytes
 
 
@@ -3136,7 +3184,7 @@ def _term_reason(error: Optional[BaseException], predecessor: Mapping[str, Any])
     if _is_failure(error):
         return f"{_FAILED}the function raised {type(error).__name__[:_MAX_TYPE_NAME]}"
     previous = predecessor.get("reason", "")
-    if previous.startswith(_FAILED) or previous == _STOPPED or predecessor.get("ended") == "END_EXPIRED":
+    if previous.startswith(_FAILED) or previous in (_STOPPED, _LOST) or predecessor.get("ended") == "END_EXPIRED":
         return "" if error is None else _STOPPED  # the cluster may be counting failures, and only a success ends them
     return None
 
@@ -3184,7 +3232,7 @@ class _Hold(_HoldState):
         self.given_back = False
         self.tickets: List[_Ticket] = []  # its places at the gates of the client
         self.was_queued = False  # it has waited at one of them
-        self.on_loss: Optional[Callable[[Lost], None]] = None
+        self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
         # Its requests, and their results.
@@ -3246,10 +3294,13 @@ class _Hold(_HoldState):
         lost = self._was_lost if self.given_back else not self.is_live()
         error = self.over() if lost and self.delivered else None
         if error and not (self._transferring and error.code == "CLAIM_TRANSFERRED") and self._reporting.acquire(False):
-            if _log.hasHandlers():  # otherwise logging would print to standard error what the holder learns anyway
-                _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
+            if error.code != "CLOSED":
+                self._log_loss(error)
             if self.on_loss:
-                self.on_loss(error)
+                self.on_loss(self, error)
+
+    def _log_loss(self, error: Optional[Lost]) -> None:
+        _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -3263,7 +3314,7 @@ class _Hold(_HoldState):
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
         if self.process != os.getpid():  # the hold is the parent's
             return
-        self.end_if_session_over()
+        self.end_if_reported()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
             self._was_lost, self._given_back_at = lost, _now()
@@ -3321,7 +3372,7 @@ class _Hold(_HoldState):
                     raise
                 with contextlib.suppress(ConchError):
                     self.observer.verify(self.transport.timeout())  # finds the reason
-                if self.session_over:
+                if self.reported_end:
                     self.ended.wait(_LEAST)  # for the operator's reason
                 self.check()
                 raise
@@ -3351,9 +3402,11 @@ class _Hold(_HoldState):
             if self._first_close.response is not None:
                 return
             if self.delivered:
-                until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
+                until = self._close_deadline()
                 if self._was_lost and self.reason_unknown:
                     self._find_reason((_now() + until) / 2)  # the rest is for the release
+                if self._is_session_over() and "lockDelayMs" not in self.options.fields:
+                    self.needs_release = False  # the session may still live, and its interrupted work must not count as released
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
@@ -3366,12 +3419,19 @@ class _Hold(_HoldState):
                 ticket.leave()
             self._monitor.remove(self)
 
+    def _close_deadline(self) -> float:
+        """Return until when a caller waits: while the session is safe and any node responds, and at least for one response."""
+        return min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST)
+
+    def _is_session_over(self) -> bool:
+        """Report whether the holder has lost its session, or has given the session up."""
+        return self.delivered and self._reasons["first"][0] == "SESSION_OVER"
+
     def _find_reason(self, until: float) -> None:
         """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
         if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
             self._reasons["first"] = "SESSION_OVER", reason
-            if _log.hasHandlers():  # as in report_loss
-                _log_later(logging.WARNING, "%s: %s", self.name, reason)
+            self._log_loss(self.over())
         if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
             return
         try:
@@ -3381,22 +3441,21 @@ class _Hold(_HoldState):
                 self._reasons["first"] = e.code, e.message
 
     def _release(self, until: float) -> bool:
-        """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
+        """Report whether the claim was released. The request also confirms that the work has stopped, in case the claim was lost."""
 
         def send(name: str, **fields: object) -> None:
-            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, **fields}
+            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, "ended": True, **fields}
             self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
 
         if not self._was_lost:
             try:
                 send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
                 return True
-            except ConchError as e:
-                if e.code != "NOT_HOLDER":
-                    return False  # the end of the session ends the claim, too
-        for name in self.names:
+            except ConchError:
+                return False  # the end of the session ends the claim, too
+        for name in self.names:  # below feature level 7, each lock has a delay of its own
             with contextlib.suppress(ConchError):  # the lock delay then runs its full length
-                send(name, ended=True)
+                send(name)
         return False
 
     def _withdraw(self) -> None:
@@ -3409,7 +3468,7 @@ class _Hold(_HoldState):
             self.opening = None
         self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
         if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
-            self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))
+            self._send_withdrawal(self._close_deadline())
         if self._withdrawal_pending:
             self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
         self._continue_withdrawal()
@@ -3473,15 +3532,19 @@ class _Hold(_HoldState):
 
     def _describe_left_behind(self) -> str:
         names, fields = ", ".join(item["name"] for item in self.options.items), self.options.fields
-        seconds = self.ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
+        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
         return f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
 
     def _close_session(self, empty: bool, until: float) -> None:
-        """Close the session. Nobody waits for that if it has neither a claim nor keys."""
+        """Close the session. Nobody waits for that if it has neither a claim nor keys.
+
+        For a lost claim without a delay of its own, this request confirms that the work has stopped, even after the session's end.
+        """
+        body = {"session": self.session, "reason": _LOST} if self._is_session_over() else {"session": self.session}
 
         def close() -> None:
             with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", {"session": self.session}, until, first=self._first_close)
+                self.transport.repeat("CloseSession", body, until, first=self._first_close)
 
         if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
             close()
@@ -3785,7 +3848,7 @@ class _Acquisition:
 
     def _opening(self) -> Dict[str, Any]:
         self._nonce = self._nonce or base64.b64encode(os.urandom(16)).decode()
-        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.ttl * 1000), "labels": _labels()}
+        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.options.session_ttl * 1000), "labels": _labels()}
 
     def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Optional[Dict[str, Any]]:
         """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
@@ -3860,8 +3923,7 @@ class _Acquisition:
         return hold.request
 
     def _not_granted(self, details: Mapping[str, Any]) -> NotGranted:
-        labels = " ".join(f"{k}={v}" for k, v in sorted(details.get("holder_labels", {}).items()))
-        return NotGranted(details["code"], f"{self._hold.name}: {details['message']}" + (labels and f", {labels}"), details)
+        return NotGranted(details["code"], f"{self._hold.name}: {_describe_rejection(details)}", details)
 
     async def _claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
         """Send the claim until it is decided, and return the grant."""
@@ -3927,7 +3989,10 @@ _callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only w
 
 
 class _LossHandler:
-    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold."""
+    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold.
+
+    It has no reference to its hold, because a cycle would leave every hold of async with to the garbage collector.
+    """
 
     def __init__(self, hold: _Hold, caller: _Caller, blocking: bool) -> None:
         options = hold.options
@@ -3935,22 +4000,23 @@ class _LossHandler:
             raise _invalid(options.name, "cancel_on_loss requires async with or AsyncClient: a thread cannot be cancelled, so use on_lost")
         if blocking and inspect.iscoroutinefunction(options.on_lost):
             raise TypeError(f"{options.name}: on_lost is a coroutine function: use async with or AsyncClient")
-        self._hold, self._runner = hold, caller.runner
+        self._runner = caller.runner
+        self.cancels = (hold.scoped and not blocking) if options.cancel_on_loss is None else options.cancel_on_loss
         self._loop = None if blocking else asyncio.get_running_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
         self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
-    def __call__(self, error: Lost) -> None:
+    def __call__(self, hold: _Hold, error: Lost) -> None:
         if self._loop:
-            _call_in_loop(self._loop, functools.partial(self._handle, error))
+            _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
         else:
-            _workers().callbacks.submit(_Job(functools.partial(self._handle, error)), inline=True)
+            _workers().callbacks.submit(_Job(functools.partial(self._handle, hold, error)), inline=True)
 
-    def _handle(self, error: Lost) -> None:
-        if self._hold.process != os.getpid():  # a child has inherited the greenlet that runs this
+    def _handle(self, hold: _Hold, error: Lost) -> None:
+        if hold.process != os.getpid():  # a child has inherited the greenlet that runs this
             return
-        options, task = self._hold.options, self._runner()
-        if options.cancel_on_loss and not self._hold.given_back:
+        options, task = hold.options, self._runner()
+        if self.cancels and not hold.given_back:
             if self.work:
                 self.work.cancel()
             elif isinstance(task, asyncio.Task):
@@ -4142,7 +4208,7 @@ class _Lock:
         hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
-        if self.options.on_lost or self.options.cancel_on_loss:
+        if self.options.on_lost or self.options.cancel_on_loss or not blocking:
             hold.on_loss = _LossHandler(hold, caller, blocking)
         scope.hold = hold
         return hold
@@ -4160,7 +4226,7 @@ class _Lock:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
-        hold.end_if_session_over()
+        hold.end_if_reported()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
@@ -4922,13 +4988,24 @@ def _check_job(name: str, job: Callable[..., Any]) -> None:
         raise TypeError(f"{name}: the job must accept the two arguments lock and run, but its signature is {inspect.signature(job)}")
 
 
-async def _invoke(name: str, job: Callable[[JobRun], Any], run: JobRun, blocking: bool) -> Any:
-    value = job(run)
+async def _invoke(hold: _Hold, job: Callable[[JobRun], Any], run: JobRun) -> Any:
+    """Return the result of a job. If a loss cancels the job, raise Lost, so that the call may retry."""
+    hold.check()
+    value, handler = job(run), hold.on_loss
     if not inspect.isawaitable(value):
         return value
-    if blocking:
-        raise TypeError(f"{name}: the job returned an awaitable: use AsyncClient.once")
-    return await value
+    if not isinstance(handler, _LossHandler):  # only the hold of a task has one
+        raise TypeError(f"{hold.name}: the job returned an awaitable: use AsyncClient.once")
+    handler.cancels = bool(hold.options.cancel_on_loss)
+    try:
+        return await value
+    except asyncio.CancelledError:
+        if handler.take_back_cancellation():
+            hold.check()
+        raise
+    finally:
+        handler.cancels = False
+        handler.take_back_cancellation()  # the job may have caught the cancellation
 
 
 def _conflict_error(name: str) -> ConchError:
@@ -4979,6 +5056,8 @@ class _JobCall:
                 async with section as held:
                     hold = cast(_Hold, section.hold)
                     hold.needs_release = True
+                    if isinstance(hold.on_loss, _LossHandler):
+                        hold.on_loss.cancels = False  # a loss cancels only the job, and not the requests around it
                     result, plan = await self._run_if_due(hold, functools.partial(job, held))
             except NotGranted:
                 if wait is not None or section.hold:
@@ -5011,9 +5090,10 @@ class _JobCall:
             return None, plan
         run, began, value, error = _job_run(plan["run"]), _now(), None, None
         try:
-            value = await _invoke(self._name, job, run, self._blocking)
+            value = await _invoke(hold, job, run)
         except BaseException as e:
             error = e
+        hold.end_if_reported()
         lost, following, record_error = hold.over(), None, None
         if not lost and not isinstance(error, GeneratorExit):
             exit_code = _exit_code(error)
@@ -5327,11 +5407,11 @@ class _LeadOptions(TypedDict, total=False):
     tenure: _Duration
     aging: _Duration
     labels: Optional[Mapping[str, str]]
-    lock_delay: _Duration
+    lock_delay: Optional[_Duration]
     at_least: _Duration
     at_most: _Duration
     on_lost: _OnLost
-    cancel_on_loss: bool
+    cancel_on_loss: Optional[bool]
 
 
 class _BaseClient(Generic[_C]):
@@ -5382,16 +5462,16 @@ class _BaseClient(Generic[_C]):
         permits: Optional[int] = None,
         capacity: Optional[int] = None,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: _Duration = 0,
+        lock_delay: Optional[_Duration] = None,
         at_least: _Duration = 0,
         at_most: _Duration = 0,
         on_lost: _OnLost = None,
-        cancel_on_loss: bool = False,
+        cancel_on_loss: Optional[bool] = None,
     ) -> _C:
         """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
         wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
-        ttl:        how long the cluster keeps the lock after this process has stopped renewing it.
+        ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
         shared:     acquire a shared (read) lock.
         or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
         and_:       acquire these locks too, atomically and with one fencing token.
@@ -5400,15 +5480,16 @@ class _BaseClient(Generic[_C]):
         capacity:   use the lock as a semaphore with this many permits in total.
         permits:    how many of the semaphore's permits to acquire; 1 by default.
         labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
-        lock_delay: how long the lock stays unavailable if it is lost instead of released.
+        lock_delay: how much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5.5 s by default.
         at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
         at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
         on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
                     of the client, or in the event loop if a task holds the lock.
-        cancel_on_loss: cancel the asyncio task that holds the lock if the lock is lost. async with then raises Lost.
+        cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
+                    True for async with, and False for acquire().
         """
         fields = {**_items(name, shared, or_, and_, permits, capacity), **_claim_fields(name, labels, lock_delay, at_least, at_most)}
-        return self._new_claim("locks", name, fields, wait, ttl, under, on_lost, cancel_on_loss)
+        return self._new_claim("locks", name, fields, wait, ttl, lock_delay, under, on_lost, cancel_on_loss)
 
     @_suggests_wait
     def elect(
@@ -5423,17 +5504,17 @@ class _BaseClient(Generic[_C]):
         tenure: _Duration = 0,
         aging: _Duration = 0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: _Duration = 0,
+        lock_delay: Optional[_Duration] = None,
         at_least: _Duration = 0,
         at_most: _Duration = 0,
         on_lost: _OnLost = None,
-        cancel_on_loss: bool = False,
+        cancel_on_loss: Optional[bool] = None,
     ) -> _C:
         """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
 
         value:    what observers see while this candidate leads, such as its address.
         wait:     how many seconds to campaign before raising NotGranted; None waits forever.
-        ttl:      for how many seconds the cluster keeps the leadership after this process has stopped renewing it.
+        ttl:      for how many seconds the leadership stays valid without a renewal. The cluster then keeps it for the lock delay.
         priority: from -1000 to 1000. Candidates with a higher priority are elected first.
         preempt:  replace a leader that has a lower priority.
         tenure:   for how many seconds this leader cannot be preempted.
@@ -5446,25 +5527,27 @@ class _BaseClient(Generic[_C]):
             "tenureMs": _millis(name, "tenure", tenure), "agingMs": _millis(name, "aging", aging),
             **_claim_fields(name, labels, lock_delay, at_least, at_most),
         }
-        return self._new_claim("elections", name, fields, wait, ttl, (), on_lost, cancel_on_loss)
+        return self._new_claim("elections", name, fields, wait, ttl, lock_delay, (), on_lost, cancel_on_loss)
 
     def _new_claim(
-        self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[_Duration], ttl: _Duration, under: Iterable[_Claim],
-        on_lost: _OnLost, cancel_on_loss: bool,
+        self, kind: str, name: str, fields: Mapping[str, Any], wait: Optional[_Duration], ttl: _Duration,
+        lock_delay: Optional[_Duration], under: Iterable[_Claim], on_lost: _OnLost, cancel_on_loss: Optional[bool],
     ) -> _C:
         _check_on_lost(name, on_lost)
-        options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), on_lost, cancel_on_loss)
+        session_ttl = _session_ttl(_seconds(ttl), lock_delay, fields)
+        options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), session_ttl, on_lost, cancel_on_loss)
         return self._claim_type(_Lock(self._runtimes, options, [claim._hold for claim in under]))
 
     def _job_call(
         self, name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], retry: bool,
-        attempts: Optional[int], ttl: _Duration, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_most: _Duration,
-        blocking: bool,
+        attempts: Optional[int], ttl: _Duration, labels: Optional[Mapping[str, str]], lock_delay: Optional[_Duration], at_most: _Duration,
+        cancel_on_loss: bool, blocking: bool,
     ) -> _JobCall:
         fields = _plan_fields(name, cron, every, at, zone, grace, attempts)
         # By the label once, conch once tells other calls of a job from ordinary waiters.
         labelled = _with_defaults(labels or {}, {"once": "cron" if cron else f"{fields['everyMs'] / 1000:.12g}s"})
-        return _JobCall(self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most), fields, retry, blocking)
+        lock = self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most, cancel_on_loss=cancel_on_loss)
+        return _JobCall(lock, fields, retry, blocking)
 
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
@@ -5486,6 +5569,8 @@ class _BaseClient(Generic[_C]):
         holds = [hold for hold in list(_monitor().holds) if hold.runtime is runtime]
         for hold in holds:
             delivered = hold.decide_delivery(False)
+            if isinstance(hold.on_loss, _LossHandler) and hold.owner() is _caller():
+                hold.on_loss.cancels = False  # a cancellation would interrupt this call
             if not delivered or hold.scoped:
                 hold.end("CLOSED", "the client is closed")
             if not delivered or not hold.scoped or hold.given_back:  # a lock must not change hands while its with statement runs
@@ -5553,7 +5638,7 @@ class Client(_BaseClient[Claim]):
         attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: _Duration = 0,
+        lock_delay: Optional[_Duration] = None,
         at_most: _Duration = 0,
     ) -> _JobOutcome[_T]:
         """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.
@@ -5575,7 +5660,9 @@ class Client(_BaseClient[Claim]):
         """
         if inspect.iscoroutinefunction(job):
             raise TypeError(f"{name}: the job is a coroutine function: use AsyncClient.once")
-        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=True)
+        call = self._job_call(
+            name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, cancel_on_loss=False, blocking=True
+        )
         return _complete(call.call(job))
 
     def get(self, key: str) -> Optional[str]:
@@ -5630,7 +5717,6 @@ class AsyncClient(_BaseClient[AsyncClaim]):
 
         fn runs as a task of its own, which a loss cancels, unless cancel_on_loss is False. See Client.lead for the details.
         """
-        options.setdefault("cancel_on_loss", True)
         result: _T = await _lead(self.elect(name, **options), fn, retry, blocking=False)
         return result
 
@@ -5648,11 +5734,17 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         attempts: Optional[int] = None,
         ttl: _Duration = 10.0,
         labels: Optional[Mapping[str, str]] = None,
-        lock_delay: _Duration = 0,
+        lock_delay: Optional[_Duration] = None,
         at_most: _Duration = 0,
+        cancel_on_loss: bool = True,
     ) -> _JobOutcome[_T]:
-        """Await job(lock, run) while holding the named lock, unless the job already ran in this period on any machine. See Client.once."""
-        call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=False)
+        """Await job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.
+
+        A loss of the lock cancels the job, unless cancel_on_loss is False. See Client.once for the details.
+        """
+        call = self._job_call(
+            name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, cancel_on_loss, blocking=False
+        )
         return await call.call(job)
 
     async def get(self, key: str) -> Optional[str]:
@@ -5705,16 +5797,16 @@ def lock(
     permits: Optional[int] = None,
     capacity: Optional[int] = None,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: bool = False,
+    cancel_on_loss: Optional[bool] = None,
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
     wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
-    ttl:        how long the cluster keeps the lock after this process has stopped renewing it.
+    ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
     and_:       acquire these locks too, atomically and with one fencing token.
@@ -5723,12 +5815,13 @@ def lock(
     capacity:   use the lock as a semaphore with this many permits in total.
     permits:    how many of the semaphore's permits to acquire; 1 by default.
     labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
-    lock_delay: how long the lock stays unavailable if it is lost instead of released.
+    lock_delay: how much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5.5 s by default.
     at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
     at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
     on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
                 of the client, or in the event loop if a task holds the lock.
-    cancel_on_loss: cancel the asyncio task that holds the lock if the lock is lost. async with then raises Lost.
+    cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
+                True for async with, and False for acquire().
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
     """
@@ -5750,17 +5843,17 @@ def elect(
     tenure: _Duration = 0,
     aging: _Duration = 0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: bool = False,
+    cancel_on_loss: Optional[bool] = None,
 ) -> Claim:
     """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
 
     value:    what observers see while this candidate leads, such as its address.
     wait:     how many seconds to campaign before raising NotGranted; None waits forever.
-    ttl:      for how many seconds the cluster keeps the leadership after this process has stopped renewing it.
+    ttl:      for how many seconds the leadership stays valid without a renewal. The cluster then keeps it for the lock delay.
     priority: from -1000 to 1000. Candidates with a higher priority are elected first.
     preempt:  replace a leader that has a lower priority.
     tenure:   for how many seconds this leader cannot be preempted.
@@ -5806,7 +5899,7 @@ def once(
     attempts: Optional[int] = None,
     ttl: _Duration = 10.0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_most: _Duration = 0,
 ) -> _JobOutcome[_T]:
     """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.

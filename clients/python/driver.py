@@ -10,7 +10,7 @@ from typing import Any, Dict, List
 
 import conch
 
-# Some cases let a job fail. Any other warning goes to standard error, and fails the suite.
+# Some cases let a job fail. Any other warning goes to standard error, where the suite accepts only losses.
 logging.getLogger("conch").addFilter(lambda record: not record.getMessage().endswith("ChildProcessError; this attempt has failed"))
 
 DURATIONS = {
@@ -18,6 +18,7 @@ DURATIONS = {
 }
 
 claims: Dict[str, "queue.Queue[Dict[str, Any]]"] = {}
+rejections: Dict[str, str] = {}  # by claim
 seen: Dict[str, List[str]] = {}  # by watch: whether it is connected, and then its values
 
 
@@ -76,6 +77,7 @@ def hold(claim: str, q: Dict[str, Any], requests: "queue.Queue[Dict[str, Any]]")
             serve(claim, held, requests)
         say(claim, "released")
     except conch.ConchError as e:
+        rejections[claim] = e.message
         say(claim, f"{type(e).__name__} {e.code}")
     serve(claim, taken, requests)
 
@@ -129,6 +131,8 @@ for line in sys.stdin:
         say(name, once(request))
     elif request["do"] == "resize":
         say(name, resize(request))
+    elif request["do"] == "rejection":
+        say(name, rejections[name])
     elif request["do"] == "seen":
         say(name, " ".join(seen[name]))
     elif request["do"] in ("lock", "elect"):

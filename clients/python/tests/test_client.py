@@ -195,7 +195,7 @@ def test_close_warns_of_a_request_that_it_cannot_withdraw(client, name, caplog, 
         waiting = pool.submit(lock.acquire)
         until(lambda: sent.is_set() or shown(name).get("waiterCount"))
         client.close()
-        assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 10 s") == 1
+        assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 15.5 s") == 1
         assert waiting.exception(TIMEOUT).code == "CLOSED"
 
 

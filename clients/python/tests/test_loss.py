@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, break_lock, cli, free, raises, rpc, shown, spy, until
+from support import TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, spy, until
 
 
 def depose(leader):
@@ -92,7 +92,7 @@ def test_invalid_options(client, name):
     assert free(name)
 
 
-def test_cancel_on_loss(name):
+def test_a_loss_cancels_async_with(name):
     async def main():
         client, told = conch.AsyncClient(), asyncio.Event()
 
@@ -100,7 +100,7 @@ def test_cancel_on_loss(name):
             told.set()
 
         with raises("CLAIM_BROKEN"):
-            async with client.lock(name, cancel_on_loss=True, on_lost=on_lost) as lock:
+            async with client.lock(name, on_lost=on_lost) as lock:
                 assert not await lock.wait_lost(0.01)
                 break_lock(lock)
                 await asyncio.sleep(TIMEOUT)
@@ -110,18 +110,113 @@ def test_cancel_on_loss(name):
 
         # A loss that the task sees first does not cancel what follows the with statement.
         with raises("CLAIM_BROKEN"):
-            async with client.lock(name, cancel_on_loss=True, on_lost=told.clear) as lock:
+            async with client.lock(name, on_lost=told.clear) as lock:
                 break_lock(lock)
                 until(lambda: not lock.locked())
         await async_until(lambda: not told.is_set())
 
         # Another cancellation stays a cancellation.
         with pytest.raises(asyncio.CancelledError):
-            async with client.lock(name, cancel_on_loss=True):
+            async with client.lock(name):
                 asyncio.current_task().cancel()
                 await asyncio.sleep(TIMEOUT)
 
     asyncio.run(main())
+
+
+def test_a_loss_cancels_neither_acquire_nor_a_block_that_opts_out(name):
+    async def main():
+        client, told = conch.AsyncClient(), asyncio.Queue()
+        with raises("CLAIM_BROKEN"):
+            async with client.lock(name, cancel_on_loss=False, on_lost=told.put_nowait) as lock:
+                break_lock(lock)
+                reported = await told.get()
+        lock = client.lock(name, on_lost=told.put_nowait)
+        await lock.acquire()
+        break_lock(lock)
+        assert reported.code == (await told.get()).code == "CLAIM_BROKEN"
+
+    asyncio.run(main())
+
+
+def test_a_task_that_closes_its_client_is_not_cancelled(name):
+    async def main():
+        client, told = conch.AsyncClient(), asyncio.Event()
+        with raises("CLOSED"):
+            async with client.lock(name, on_lost=told.set):
+                await client.close()
+                closed = await told.wait()
+        assert closed
+
+    asyncio.run(main())
+
+
+def test_a_loss_cancels_an_async_job_which_is_then_retried(name):
+    async def job(lock, run):
+        if run.attempt == 1:
+            break_lock(lock)
+            await asyncio.sleep(TIMEOUT)
+            raise SystemExit("the job was not cancelled")
+        return run.attempt
+
+    async def main():
+        client = conch.AsyncClient()
+        assert (await client.once(name, job, every=366 * 86400, attempts=2)).value == 2
+        with raises("CLAIM_BROKEN"):
+            await client.once(name + "/single", job, every=366 * 86400)
+        assert sys.version_info < (3, 11) or not asyncio.current_task().cancelling()
+
+    asyncio.run(main())
+
+
+def test_a_loss_is_printed_without_logging_setup(name):
+    printed = python(f"""
+import contextlib, sys, conch, support
+sys.stderr = sys.stdout
+with contextlib.suppress(conch.Lost), conch.lock("{name}", ttl=600) as lock:
+    support.break_lock(lock)
+    lock.wait_lost()
+""")
+    assert f"lost lock {name}: " in printed
+
+
+def test_a_keep_alive_that_reports_a_lost_grant_does_not_extend_the_lock(client, name, monkeypatch):
+    monkeypatch.setattr("conch._observer._POLL_DELAY", TIMEOUT)  # so that only the keep-alive finds the loss
+    monkeypatch.setattr("conch._sessions._PROBE", TIMEOUT)
+    with raises("CLAIM_BROKEN"), client.lock(name) as lock:
+        hold = lock._hold()
+        deadline = hold.deadline
+        break_lock(lock)
+        assert client._runtimes.current.sessions.renew([hold.observer])
+        assert hold.deadline == deadline and lock.wait_lost(TIMEOUT / 2)
+
+
+def test_a_holder_that_gives_its_session_up_closes_it_as_lost_after_its_work(client, name):
+    errors = queue.Queue()
+    with raises("SESSION_OVER"), client.lock(name, on_lost=errors.put) as lock:
+        lock.set_value("unfinished")
+        lock._hold().deadline = 0
+        errors.get(timeout=TIMEOUT)
+        assert not free(name)
+    until(lambda: free(name))
+    with client.lock(name) as lock:
+        assert (lock.predecessor.ended, lock.predecessor.reason) == ("closed", "lost")
+
+
+@pytest.mark.parametrize(
+    ("options", "ttl_ms", "delay_ms"),
+    [
+        ({}, 15500, None),
+        ({"lock_delay": 0}, 10000, None),
+        ({"lock_delay": 2}, 10000, 2000),
+        ({"at_most": 60}, 10000, 5500),
+        ({"at_most": 60, "lock_delay": 0}, 10000, None),
+    ],
+    ids=str,
+)
+def test_the_default_lock_delay_extends_the_session(client, options, ttl_ms, delay_ms):
+    requested = client.lock("unused", ttl=10, **options)._lock.options
+    assert (requested.session_ttl * 1000, requested.fields.get("lockDelayMs")) == (ttl_ms, delay_ms)
 
 
 @pytest.mark.slow

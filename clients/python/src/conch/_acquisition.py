@@ -16,7 +16,7 @@ from ._errors import ConchError, Lost, NotGranted
 from ._events import _Ticket, _wait_for
 from ._hold import _Hold
 from ._limits import _FIRST, _LEAST, _OPENING, _PROBE_TIMEOUT, _REPEAT, _SAFE
-from ._messages import _http_error
+from ._messages import _describe_rejection, _http_error
 from ._monitor import _monitor
 from ._options import _labels, _with_defaults
 from ._transport import _Body
@@ -116,7 +116,7 @@ class _Acquisition:
 
     def _opening(self) -> Dict[str, Any]:
         self._nonce = self._nonce or base64.b64encode(os.urandom(16)).decode()
-        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.ttl * 1000), "labels": _labels()}
+        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.options.session_ttl * 1000), "labels": _labels()}
 
     def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Optional[Dict[str, Any]]:
         """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
@@ -191,8 +191,7 @@ class _Acquisition:
         return hold.request
 
     def _not_granted(self, details: Mapping[str, Any]) -> NotGranted:
-        labels = " ".join(f"{k}={v}" for k, v in sorted(details.get("holder_labels", {}).items()))
-        return NotGranted(details["code"], f"{self._hold.name}: {details['message']}" + (labels and f", {labels}"), details)
+        return NotGranted(details["code"], f"{self._hold.name}: {_describe_rejection(details)}", details)
 
     async def _claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
         """Send the claim until it is decided, and return the grant."""

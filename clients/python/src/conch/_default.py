@@ -44,16 +44,16 @@ def lock(
     permits: Optional[int] = None,
     capacity: Optional[int] = None,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: bool = False,
+    cancel_on_loss: Optional[bool] = None,
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
     wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
-    ttl:        how long the cluster keeps the lock after this process has stopped renewing it.
+    ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
     and_:       acquire these locks too, atomically and with one fencing token.
@@ -62,12 +62,13 @@ def lock(
     capacity:   use the lock as a semaphore with this many permits in total.
     permits:    how many of the semaphore's permits to acquire; 1 by default.
     labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
-    lock_delay: how long the lock stays unavailable if it is lost instead of released.
+    lock_delay: how much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5.5 s by default.
     at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
     at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
     on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
                 of the client, or in the event loop if a task holds the lock.
-    cancel_on_loss: cancel the asyncio task that holds the lock if the lock is lost. async with then raises Lost.
+    cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
+                True for async with, and False for acquire().
 
     The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
     """
@@ -89,17 +90,17 @@ def elect(
     tenure: _Duration = 0,
     aging: _Duration = 0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: bool = False,
+    cancel_on_loss: Optional[bool] = None,
 ) -> Claim:
     """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
 
     value:    what observers see while this candidate leads, such as its address.
     wait:     how many seconds to campaign before raising NotGranted; None waits forever.
-    ttl:      for how many seconds the cluster keeps the leadership after this process has stopped renewing it.
+    ttl:      for how many seconds the leadership stays valid without a renewal. The cluster then keeps it for the lock delay.
     priority: from -1000 to 1000. Candidates with a higher priority are elected first.
     preempt:  replace a leader that has a lower priority.
     tenure:   for how many seconds this leader cannot be preempted.
@@ -145,7 +146,7 @@ def once(
     attempts: Optional[int] = None,
     ttl: _Duration = 10.0,
     labels: Optional[Mapping[str, str]] = None,
-    lock_delay: _Duration = 0,
+    lock_delay: Optional[_Duration] = None,
     at_most: _Duration = 0,
 ) -> _JobOutcome[_T]:
     """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.

@@ -15,7 +15,7 @@ class ConchError(Exception):
         super().__init__(f"{message} ({code})")
         self.code = code
         self.message = message
-        self.details = dict(details or {})  # such as holder, since and holder_labels
+        self.details = dict(details or {})  # such as holder, since, holder_labels and stopping
 
     def __reduce__(self) -> Tuple[Any, ...]:
         return type(self), (self.code, self.message, self.details)  # a pool of processes hands it to the parent

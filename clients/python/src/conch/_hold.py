@@ -13,7 +13,7 @@ from typing import Any, Callable, Dict, List, Mapping, Optional, Protocol
 from ._callers import _Caller
 from ._clock import _jitter, _now
 from ._connections import _FirstAttempt, _Interrupter
-from ._errors import ConchError, Lost, _log
+from ._errors import ConchError, Lost
 from ._events import _Event, _Ticket
 from ._guard import _Guard
 from ._hold_state import _HoldState
@@ -21,7 +21,7 @@ from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _RENEWED, _REPEAT
 from ._observer import _Observer
 from ._options import _Options
 from ._runtime import _Runtime
-from ._term_reason import _term_reason
+from ._term_reason import _LOST, _term_reason
 from ._transport import _max_transfer
 from ._workers import _Job, _log_later, _workers
 
@@ -59,7 +59,7 @@ class _Hold(_HoldState):
         self.given_back = False
         self.tickets: List[_Ticket] = []  # its places at the gates of the client
         self.was_queued = False  # it has waited at one of them
-        self.on_loss: Optional[Callable[[Lost], None]] = None
+        self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
         # Its requests, and their results.
@@ -121,10 +121,13 @@ class _Hold(_HoldState):
         lost = self._was_lost if self.given_back else not self.is_live()
         error = self.over() if lost and self.delivered else None
         if error and not (self._transferring and error.code == "CLAIM_TRANSFERRED") and self._reporting.acquire(False):
-            if _log.hasHandlers():  # otherwise logging would print to standard error what the holder learns anyway
-                _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
+            if error.code != "CLOSED":
+                self._log_loss(error)
             if self.on_loss:
-                self.on_loss(error)
+                self.on_loss(self, error)
+
+    def _log_loss(self, error: Optional[Lost]) -> None:
+        _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -138,7 +141,7 @@ class _Hold(_HoldState):
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
         if self.process != os.getpid():  # the hold is the parent's
             return
-        self.end_if_session_over()
+        self.end_if_reported()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
             self._was_lost, self._given_back_at = lost, _now()
@@ -196,7 +199,7 @@ class _Hold(_HoldState):
                     raise
                 with contextlib.suppress(ConchError):
                     self.observer.verify(self.transport.timeout())  # finds the reason
-                if self.session_over:
+                if self.reported_end:
                     self.ended.wait(_LEAST)  # for the operator's reason
                 self.check()
                 raise
@@ -226,9 +229,11 @@ class _Hold(_HoldState):
             if self._first_close.response is not None:
                 return
             if self.delivered:
-                until = min(self.deadline, max(self._given_back_at, self.transport.served) + _LEAST)
+                until = self._close_deadline()
                 if self._was_lost and self.reason_unknown:
                     self._find_reason((_now() + until) / 2)  # the rest is for the release
+                if self._is_session_over() and "lockDelayMs" not in self.options.fields:
+                    self.needs_release = False  # the session may still live, and its interrupted work must not count as released
                 empty = self._release(until) if self.needs_release else self._transferring
                 self._close_session(empty, until)
             else:
@@ -241,12 +246,19 @@ class _Hold(_HoldState):
                 ticket.leave()
             self._monitor.remove(self)
 
+    def _close_deadline(self) -> float:
+        """Return until when a caller waits: while the session is safe and any node responds, and at least for one response."""
+        return min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST)
+
+    def _is_session_over(self) -> bool:
+        """Report whether the holder has lost its session, or has given the session up."""
+        return self.delivered and self._reasons["first"][0] == "SESSION_OVER"
+
     def _find_reason(self, until: float) -> None:
         """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
         if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
             self._reasons["first"] = "SESSION_OVER", reason
-            if _log.hasHandlers():  # as in report_loss
-                _log_later(logging.WARNING, "%s: %s", self.name, reason)
+            self._log_loss(self.over())
         if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
             return
         try:
@@ -256,22 +268,21 @@ class _Hold(_HoldState):
                 self._reasons["first"] = e.code, e.message
 
     def _release(self, until: float) -> bool:
-        """Report whether the claim was released. If it was lost, say that the holder's work has stopped, which ends the lock delay."""
+        """Report whether the claim was released. The request also confirms that the work has stopped, in case the claim was lost."""
 
         def send(name: str, **fields: object) -> None:
-            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, **fields}
+            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, "ended": True, **fields}
             self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
 
         if not self._was_lost:
             try:
                 send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
                 return True
-            except ConchError as e:
-                if e.code != "NOT_HOLDER":
-                    return False  # the end of the session ends the claim, too
-        for name in self.names:
+            except ConchError:
+                return False  # the end of the session ends the claim, too
+        for name in self.names:  # below feature level 7, each lock has a delay of its own
             with contextlib.suppress(ConchError):  # the lock delay then runs its full length
-                send(name, ended=True)
+                send(name)
         return False
 
     def _withdraw(self) -> None:
@@ -284,7 +295,7 @@ class _Hold(_HoldState):
             self.opening = None
         self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
         if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
-            self._send_withdrawal(min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST))
+            self._send_withdrawal(self._close_deadline())
         if self._withdrawal_pending:
             self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
         self._continue_withdrawal()
@@ -348,15 +359,19 @@ class _Hold(_HoldState):
 
     def _describe_left_behind(self) -> str:
         names, fields = ", ".join(item["name"] for item in self.options.items), self.options.fields
-        seconds = self.ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
+        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
         return f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
 
     def _close_session(self, empty: bool, until: float) -> None:
-        """Close the session. Nobody waits for that if it has neither a claim nor keys."""
+        """Close the session. Nobody waits for that if it has neither a claim nor keys.
+
+        For a lost claim without a delay of its own, this request confirms that the work has stopped, even after the session's end.
+        """
+        body = {"session": self.session, "reason": _LOST} if self._is_session_over() else {"session": self.session}
 
         def close() -> None:
             with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", {"session": self.session}, until, first=self._first_close)
+                self.transport.repeat("CloseSession", body, until, first=self._first_close)
 
         if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
             close()

@@ -30,7 +30,8 @@ class _HoldState:
         self.method = "Acquire" if self.kind == "locks" else "Campaign"
         self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
         self.ended = _Event()
-        self.session_over = False  # the cluster has ended the session; the claim ends as soon as the reason is known, or overdue
+        # The code and text of an end that the cluster has reported. The claim ends as soon as the reason is known, or overdue.
+        self.reported_end: Optional[Tuple[str, str]] = None
         self.reason_unknown = False  # the loss was reported without its cause, so the release asks again
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
@@ -62,11 +63,11 @@ class _HoldState:
         self.ended.set()
         self._on_end()
 
-    def end_if_session_over(self) -> None:
-        """Stop waiting for the reason why the cluster has ended the session."""
-        if self.session_over and self.is_live():
+    def end_if_reported(self) -> None:
+        """Stop waiting for the reason why the cluster has ended the claim or its session."""
+        if self.reported_end and self.is_live():
             self.reason_unknown = True
-            self.end("SESSION_OVER", "the cluster has ended the session")
+            self.end(*self.reported_end)
 
     def compare(self) -> Dict[str, Any]:
         """Return the condition of a transaction that the claim is held."""

@@ -90,8 +90,11 @@ class _KeepAlive:
             return
         self._on_answer()
         alive = {a["session"] for a in answer.get("alive", [])}
+        lost = set(answer.get("lost", []))  # the cluster has not extended the time that these holders have to stop
         for observer in self.observers:
-            if observer.hold.session in alive:
+            if observer.hold.session in lost:
+                observer.revoke()
+            elif observer.hold.session in alive:
                 observer.hold.extend(self._sent)
                 observer.follow()
             else:

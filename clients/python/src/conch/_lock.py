@@ -121,7 +121,7 @@ class _Lock:
         hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
-        if self.options.on_lost or self.options.cancel_on_loss:
+        if self.options.on_lost or self.options.cancel_on_loss or not blocking:
             hold.on_loss = _LossHandler(hold, caller, blocking)
         scope.hold = hold
         return hold
@@ -139,7 +139,7 @@ class _Lock:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
-        hold.end_if_session_over()
+        hold.end_if_reported()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)

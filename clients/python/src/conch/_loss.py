@@ -19,7 +19,10 @@ _callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only w
 
 
 class _LossHandler:
-    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold."""
+    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold.
+
+    It has no reference to its hold, because a cycle would leave every hold of async with to the garbage collector.
+    """
 
     def __init__(self, hold: _Hold, caller: _Caller, blocking: bool) -> None:
         options = hold.options
@@ -27,22 +30,23 @@ class _LossHandler:
             raise _invalid(options.name, "cancel_on_loss requires async with or AsyncClient: a thread cannot be cancelled, so use on_lost")
         if blocking and inspect.iscoroutinefunction(options.on_lost):
             raise TypeError(f"{options.name}: on_lost is a coroutine function: use async with or AsyncClient")
-        self._hold, self._runner = hold, caller.runner
+        self._runner = caller.runner
+        self.cancels = (hold.scoped and not blocking) if options.cancel_on_loss is None else options.cancel_on_loss
         self._loop = None if blocking else asyncio.get_running_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
         self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
-    def __call__(self, error: Lost) -> None:
+    def __call__(self, hold: _Hold, error: Lost) -> None:
         if self._loop:
-            _call_in_loop(self._loop, functools.partial(self._handle, error))
+            _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
         else:
-            _workers().callbacks.submit(_Job(functools.partial(self._handle, error)), inline=True)
+            _workers().callbacks.submit(_Job(functools.partial(self._handle, hold, error)), inline=True)
 
-    def _handle(self, error: Lost) -> None:
-        if self._hold.process != os.getpid():  # a child has inherited the greenlet that runs this
+    def _handle(self, hold: _Hold, error: Lost) -> None:
+        if hold.process != os.getpid():  # a child has inherited the greenlet that runs this
             return
-        options, task = self._hold.options, self._runner()
-        if options.cancel_on_loss and not self._hold.given_back:
+        options, task = hold.options, self._runner()
+        if self.cancels and not hold.given_back:
             if self.work:
                 self.work.cancel()
             elif isinstance(task, asyncio.Task):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 from dataclasses import dataclass
 from typing import Any, Callable, Dict, List, Mapping, Optional
 from urllib.parse import quote
@@ -74,7 +75,25 @@ def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
         details["since"] = _format_time(int(error["sinceUnixMs"]))
     if "holderLabels" in error:
         details["holder_labels"] = error["holderLabels"]
+    if "stopping" in error:
+        names = {"session": "session", "token": "token", "remaining_ms": "remainingMs", "last_heard_ms": "lastHeardMs"}
+        numbers = {name: int(error["stopping"].get(field, 0)) for name, field in names.items()}
+        details["stopping"] = {**numbers, "labels": error["stopping"]["labels"]} if "labels" in error["stopping"] else numbers
     return details
+
+
+def _describe_rejection(details: Mapping[str, Any]) -> str:
+    """Return the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping."""
+    text: str = details["message"]
+    if "holder" in details and f"session {details['holder']}" not in text:
+        text += f"; held by session {details['holder']} with token {details.get('token', 0)}"
+    if details.get("holder_labels"):
+        text += ", " + " ".join(f"{k}={v}" for k, v in sorted(details["holder_labels"].items()))
+    if stopping := details.get("stopping"):
+        who = stopping.get("labels", {}).get("host") or f"session {stopping['session']}"
+        left, silent = math.ceil(stopping.get("remaining_ms", 0) / 1000), stopping.get("last_heard_ms", 0) // 1000
+        text += f"; {who} is stopping, and keeps its place until it confirms its stop, or for {left} s (last heard {silent} s ago)"
+    return text
 
 
 def _path(kind: str, name: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
-from typing import Optional
+from typing import Callable, Optional
 
 from ._clock import _now, _random
 from ._connections import _Interrupter, _OutOfDescriptors
@@ -45,22 +45,36 @@ class _Observer:
             self.interrupter.interrupt()
 
     def expire(self) -> None:
-        """End the claim because the cluster has ended its session. A short lookup of the reason comes first, on another thread."""
-        hold = self.hold
-        known, hold.session_over, hold.renewing = hold.session_over, True, False
-        if not hold.token:
-            hold.end_if_session_over()
-        elif not known and hold.is_live():
-            until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow histories do not add up
-            _workers().loss_reasons.submit(_Job(functools.partial(self._end_with_reason, until)), inline=True)
+        """End the claim because the cluster has ended its session."""
+        self._end_after_lookup("SESSION_OVER", "the cluster has ended the session", self._end_with_operator_reason)
 
-    def _end_with_reason(self, until: float) -> None:
-        try:
-            reason = self.read_operator_reason(until)
-            if reason:
-                self.hold.end("SESSION_OVER", reason)
-        finally:
-            self.hold.end_if_session_over()
+    def revoke(self) -> None:
+        """End the claim because the cluster has taken its grant away, although its session lives."""
+        self._end_after_lookup("NOT_HOLDER", "another may hold it", lambda until: self._ask_for_end(until - _now()))
+
+    def _end_after_lookup(self, code: str, why: str, end_with_reason: Callable[[float], None]) -> None:
+        """Stop the keep-alives, and end the claim. A short lookup of the reason comes first, on another thread."""
+        hold = self.hold
+        known, hold.reported_end, hold.renewing = hold.reported_end, (code, why), False
+        until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow lookups do not add up
+
+        def look_up() -> None:
+            try:
+                with contextlib.suppress(ConchError):
+                    if _now() < until:
+                        end_with_reason(until)
+            finally:
+                hold.end_if_reported()
+
+        if not hold.token:
+            hold.end_if_reported()
+        elif not known and hold.is_live():
+            _workers().loss_reasons.submit(_Job(look_up), inline=True)
+
+    def _end_with_operator_reason(self, until: float) -> None:
+        reason = self.read_operator_reason(until)
+        if reason:
+            self.hold.end("SESSION_OVER", reason)
 
     def verify(self, timeout: float) -> None:
         """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
@@ -82,7 +96,7 @@ class _Observer:
                 hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
                 raise
             finally:
-                if held is False and not hold.session_over:  # also if the request for the reason was rejected
+                if held is False and not hold.reported_end:  # also if the request for the reason was rejected
                     hold.end("NOT_HOLDER", "another may hold it")
 
     def _listen(self) -> None:

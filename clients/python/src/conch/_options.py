@@ -31,6 +31,8 @@ _Duration = Union[float, timedelta]  # a number counts seconds
 _OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
 _Factory = TypeVar("_Factory", bound=Callable[..., Any])
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
+_MIN_TTL, _MAX_TTL = 0.5, 86400.0  # seconds, as the cluster allows
+_DEFAULT_LOCK_DELAY = 5.5  # seconds; a holder that has lost its lock gets 5 s to stop
 
 
 @dataclass(frozen=True)
@@ -41,9 +43,10 @@ class _Options:
     name: str
     fields: Mapping[str, Any]  # of the request
     wait: Optional[float]
-    ttl: float
+    ttl: float  # that the client counts
+    session_ttl: float  # that the cluster counts; it may include the default lock delay
     on_lost: _OnLost
-    cancel_on_loss: bool
+    cancel_on_loss: Optional[bool]  # None: only async with is cancelled
 
     @property
     def items(self) -> List[Mapping[str, Any]]:
@@ -145,9 +148,11 @@ def _millis(name: str, option: str, duration: _Duration) -> int:
 
 
 def _claim_fields(
-    name: str, labels: Optional[Mapping[str, str]], lock_delay: _Duration, at_least: _Duration, at_most: _Duration
+    name: str, labels: Optional[Mapping[str, str]], lock_delay: Optional[_Duration], at_least: _Duration, at_most: _Duration
 ) -> Dict[str, Any]:
     """Return the request fields for the options that locks and elections have in common."""
+    if lock_delay is None:
+        lock_delay = _DEFAULT_LOCK_DELAY if _seconds(at_most) else 0  # a longer session would not extend the maximum hold time
     fields = {
         "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
         "lockDelayMs": _millis(name, "lock_delay", lock_delay),
@@ -155,6 +160,13 @@ def _claim_fields(
         "atMostMs": _millis(name, "at_most", at_most),
     }
     return {field: value for field, value in fields.items() if value}
+
+
+def _session_ttl(ttl: float, lock_delay: Optional[_Duration], fields: Mapping[str, Any]) -> float:
+    """Return the TTL to request. The default lock delay is a longer session, because a claim's delay costs memory and a request."""
+    if lock_delay is not None or "lockDelayMs" in fields or not _MIN_TTL <= ttl <= _MAX_TTL:  # the cluster rejects such a TTL
+        return ttl
+    return min(ttl + _DEFAULT_LOCK_DELAY, _MAX_TTL)
 
 
 def _labels() -> Mapping[str, str]:

@@ -6,7 +6,7 @@ from typing import Any, Mapping, Optional
 
 from ._errors import ConchError
 
-_FAILED, _STOPPED = "failed: ", "stopped"
+_FAILED, _STOPPED, _LOST = "failed: ", "stopped", "lost"
 _MAX_TYPE_NAME = 50  # characters, so that a reason stays within the cluster's 256 bytes
 
 
@@ -18,7 +18,7 @@ def _term_reason(error: Optional[BaseException], predecessor: Mapping[str, Any])
     if _is_failure(error):
         return f"{_FAILED}the function raised {type(error).__name__[:_MAX_TYPE_NAME]}"
     previous = predecessor.get("reason", "")
-    if previous.startswith(_FAILED) or previous == _STOPPED or predecessor.get("ended") == "END_EXPIRED":
+    if previous.startswith(_FAILED) or previous in (_STOPPED, _LOST) or predecessor.get("ended") == "END_EXPIRED":
         return "" if error is None else _STOPPED  # the cluster may be counting failures, and only a success ends them
     return None
 
