@@ -26,10 +26,11 @@
  * The options that locks and elections share.
  * @typedef {object} Options
  * @property {number} [waitMs] The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
- * @property {number} [ttlMs] How long the lock outlives a holder that is paused, cut off or killed; 10,000 by default.
+ * @property {number} [ttlMs] How long the lock stays valid without a renewal; 10,000 by default. The lock delay follows.
  * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted.
  * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
- * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
+ * @property {number} [lockDelayMs] How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
+ *   default.
  * @property {number} [atLeastMs] The minimum hold time, for which nobody else gets the lock, even after an earlier release.
  * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
  */
@@ -181,14 +182,14 @@ class ConchError extends Error {
    * Creates an error whose message ends with its code.
    * @param {string} code The error code of the API, such as HELD.
    * @param {string} message
-   * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
+   * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
    */
   constructor(code, message, details = {}) {
     super(`${message} (${code})`);
     this.name = new.target.name;
     /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
     this.code = code;
-    /** The fields of the cluster's error response, such as holder, since and holder_labels. */
+    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
     this.details = details;
   }
 }
@@ -1462,7 +1463,7 @@ function responseError(endpoint, message, text) {
 
 /** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
 function heldDetails(error) {
-  const { code, message, definite, sinceUnixMs, holderLabels } = error;
+  const { code, message, definite, sinceUnixMs, holderLabels, stopping } = error;
   /** @type {Record<string, any>} */
   const details = { code, message, definite };
   for (const field of ["holder", "token", "position", "revision"]) {
@@ -1470,7 +1471,27 @@ function heldDetails(error) {
   }
   if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
   if (holderLabels) details.holder_labels = holderLabels;
+  if (stopping) {
+    const { session = 0, token = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
+    const times = { remaining_ms: Number(remainingMs), last_heard_ms: Number(lastHeardMs) };
+    details.stopping = { session: Number(session), token: Number(token), ...(labels && { labels }), ...times };
+  }
   return details;
+}
+
+/**
+ * Returns the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping.
+ * @param {Record<string, any>} details
+ */
+function describeRejection({ message, holder, token, holder_labels: labels = {}, stopping }) {
+  let text = String(message);
+  if (holder && !text.includes(`session ${holder}`)) text += `; held by session ${holder} with token ${token}`;
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+  if (pairs.length) text += `, ${pairs.join(" ")}`;
+  if (!stopping) return text;
+  const who = stopping.labels?.host || `session ${stopping.session}`;
+  const times = `${Math.ceil(stopping.remaining_ms / 1000)} s (last heard ${Math.floor(stopping.last_heard_ms / 1000)} s ago)`;
+  return `${text}; ${who} is stopping, and keeps its place until it confirms its stop, or for ${times}`;
 }
 
 /** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */
@@ -2054,6 +2075,38 @@ class CredentialExpiry {
   }
 }
 
+// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
+
+const failedPrefix = "failed: ";
+const stoppedReason = "stopped";
+/** The reason with which a holder closes a session that it has lost, or given up. */
+const lostReason = "lost";
+
+/**
+ * Calls a leader's work, and notes its outcome for the resignation.
+ * @template T @param {Hold} hold @param {() => T} work @param {AbortSignal} stop Aborts if the application stops the work.
+ */
+async function reportingOutcome(hold, work, stop) {
+  const { reason = "", ended } = hold.predecessor ?? {};
+  // The cluster may be counting failures, and only a success ends them.
+  const followsFailure = reason.startsWith(failedPrefix) || [stoppedReason, lostReason].includes(reason) || ended === "expired";
+  try {
+    const result = await work();
+    if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");
+    return result;
+  } catch (error) {
+    if (!stop.aborted && !isCancellation(error)) hold.resignWith(`${failedPrefix}the function threw ${typeNameOf(error)}`);
+    else if (followsFailure) hold.resignWith(stoppedReason);
+    throw error;
+  }
+}
+
+/** Node also wraps the timeout of a signal in an AbortError. @param {any} error */
+const isCancellation = (error) => error?.name === "AbortError" && error.cause?.name !== "TimeoutError";
+
+/** Returns a short name for what was thrown. An error's message may contain secrets. @param {unknown} error */
+const typeNameOf = (error) => (error instanceof Error && /^\w{1,100}$/.test(error.name) ? error.name : "an error");
+
 // The state of one acquisition, from its request to its release.
 
 
@@ -2089,7 +2142,6 @@ class Hold {
   term = 0;
   /** @type {Predecessor | undefined} */
   predecessor;
-  /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
   /** The revision up to which the lock is known to be held. */
   revision = "";
 
@@ -2102,8 +2154,11 @@ class Hold {
   transferring = false;
   /** The loss was reported without its cause, because the cluster was slow to tell it. close asks again. */
   reasonUnknown = false;
-  /** Set once the cluster has ended the session. Resolves when the hold has ended with the cause. @type {Promise<void> | undefined} */
-  sessionEndReport;
+  /**
+   * Set once the cluster has reported the end of the grant or its session. Resolves when the hold has ended with the cause.
+   * @type {Promise<void> | undefined}
+   */
+  endReport;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
   /** No node has decided the withdrawal in time, so the request may still be queued or granted. */
@@ -2122,11 +2177,12 @@ class Hold {
   #closed;
 
   /** @param {Core} core @param {ClaimOptions} options */
-  constructor(core, { kind, name, ttlMs, fields }) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields }) {
     this.core = core;
     this.kind = kind;
     this.name = name;
     this.ttlMs = ttlMs;
+    this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
     this.method = kind === "locks" ? "Acquire" : "Campaign";
     /** Aborts when the hold ends. The reason is the error Lost. */
@@ -2164,6 +2220,19 @@ class Hold {
     if (this.isOver()) throw this.signal.reason;
   }
 
+  /**
+   * Returns the error Lost for work that has failed after the loss. The work's own error becomes its cause, unless the loss has
+   * caused that error, as with an aborted timer.
+   * @param {unknown} error
+   */
+  lossInsteadOf(error) {
+    const lost = this.signal.reason;
+    const causes = new Set();
+    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
+    if (!causes.has(lost)) lost.cause ??= error;
+    return lost;
+  }
+
   /** Sets when the maximum hold time ends. @param {number} deadline */
   endAt(deadline) {
     this.#maxHoldDeadline = deadline;
@@ -2184,7 +2253,11 @@ class Hold {
     this.core.held.delete(this);
     this.#ended.abort(lost);
     const givenUp = this.released || transferred || code === "CLOSED";
-    if (this.token && !givenUp) this.core.log("warn", `lost ${this.kind === "locks" ? "lock" : "leadership"} ${lost.message}`);
+    if (this.token && !givenUp) this.#warnOfLoss();
+  }
+
+  #warnOfLoss() {
+    this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.signal.reason.message}`, "LOST");
   }
 
   /**
@@ -2241,13 +2314,18 @@ class Hold {
     this.needsRelease = true;
   }
 
-  /** Releases the lock, and ends its session. If no node responds in time, that goes on in the background. It never throws. */
+  /**
+   * Releases the lock, and ends its session. For a lost lock, either request confirms that the work has stopped. If no node responds
+   * in time, the close goes on in the background. It never throws.
+   */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
     return this.#closeWith(async () => {
-      const deadline = this.#closeDeadline(began, 0);
+      const deadline = this.#closeDeadline(began, firstTimeoutMs);
       if (lost && this.reasonUnknown) await this.#findReason((now() + deadline) / 2); // the rest is for the release
+      // A session that the holder has given up may still live, and its interrupted work must not count as released.
+      if (this.#isSessionOver() && !this.fields.lockDelayMs) this.needsRelease = false;
       const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
       await this.#closeSession(empty, deadline);
     });
@@ -2280,7 +2358,17 @@ class Hold {
         if (isRetryable(error)) throw error;
       });
     }
-    await send("CloseSession", { session });
+    await send("CloseSession", this.#closeRequest(session));
+  }
+
+  /** Reports whether the holder has lost its session, or has given the session up. */
+  #isSessionOver() {
+    return !this.#isWithdrawn && hasCode(this.signal.reason, "SESSION_OVER");
+  }
+
+  /** Returns the body of CloseSession. @param {string} session */
+  #closeRequest(session) {
+    return this.#isSessionOver() ? { session, reason: lostReason } : { session };
   }
 
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
@@ -2312,7 +2400,7 @@ class Hold {
       const why = await this.readOperatorReason(Math.min(deadline, now() + transport.timeoutMs())).catch(() => undefined);
       if (!why) return;
       this.#replaceReason("SESSION_OVER", why);
-      this.core.log("warn", this.signal.reason.message);
+      this.#warnOfLoss();
     } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
       await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
         if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
@@ -2335,24 +2423,24 @@ class Hold {
   }
 
   /**
-   * Releases the lock, and reports whether that succeeded. For a lost lock, the request says that the holder's work has
-   * stopped, which ends the lock delay.
+   * Releases the lock, and reports whether that succeeded. The request also confirms that the work has stopped, in case the lock
+   * was lost.
    * @param {boolean} lost @param {number} deadline
    */
   async #sendRelease(lost, deadline) {
     const send = (/** @type {string} */ name, fields = {}) => {
-      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ...fields };
+      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ended: true, ...fields };
       return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
     };
     if (!lost) {
       try {
         await send(this.name, this.#resignReason ? { reason: this.#resignReason } : {});
         return true;
-      } catch (error) {
-        if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
+      } catch {
+        return false; // the end of the session frees the lock, after the full lock delay
       }
     }
-    for (const name of this.names) await send(name, { ended: true }).catch(() => {});
+    for (const name of this.names) await send(name).catch(() => {}); // below feature level 7, each lock has a delay of its own
     return false;
   }
 
@@ -2386,14 +2474,14 @@ class Hold {
   describeLeftBehind() {
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");
-    const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
+    const seconds = (this.sessionTtlMs + atLeastMs + lockDelayMs) / 1000;
     return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
   }
 
   /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
   async #closeSession(empty, deadline) {
     const closed = this.core.transport
-      .retryUntil("CloseSession", { session: this.session }, deadline)
+      .retryUntil("CloseSession", this.#closeRequest(this.session), deadline)
       .catch((error) => isRetryable(error) && this.core.cleanups.add(this))
       .finally(() => closingSessions.delete(closed));
     if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
@@ -2690,9 +2778,12 @@ class KeepAlives {
     this.#overdue = [];
     this.standby.acknowledge(this.#groups.size > 0);
     const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
+    const lost = new Set(response.lost); // the cluster has not extended the time that these holders have to stop
     for (const hold of holds) {
-      if (renewed.has(hold.session)) this.#extend(hold, sent);
-      else this.#expire(hold);
+      if (lost.has(hold.session)) this.#monitor.reportGrantEnd(hold);
+      else if (renewed.has(hold.session)) this.#extend(hold, sent);
+      else this.#monitor.reportSessionEnd(hold);
+      if (hold.endReport) this.remove(hold);
     }
     return true;
   }
@@ -2703,12 +2794,6 @@ class KeepAlives {
     hold.renewedAt = sent;
     hold.deadline = sent + hold.ttlMs * safeFraction;
     this.#monitor.refreshPoll(hold);
-  }
-
-  /** @param {Hold} hold */
-  #expire(hold) {
-    this.remove(hold);
-    this.#monitor.reportSessionEnd(hold);
   }
 
   /** @param {number} ttlMs @param {Set<Hold>} group */
@@ -2866,26 +2951,39 @@ class Monitor {
    * @param {Hold} hold
    */
   reportSessionEnd(hold) {
-    hold.sessionEndReport ??= this.#endWithOperatorReason(hold); // a poll, a probe and a keep-alive may all notice the end
-    return hold.sessionEndReport;
+    return this.#endAfterLookup(hold, "SESSION_OVER", "the cluster has ended the session", async (timeoutMs) => {
+      const why = await hold.readOperatorReason(now() + timeoutMs);
+      hold.reasonUnknown = false;
+      if (why) hold.end("SESSION_OVER", why);
+    });
   }
 
-  /** @param {Hold} hold */
-  async #endWithOperatorReason(hold) {
+  /** Ends a hold whose grant the cluster has taken away, although its session lives. @param {Hold} hold */
+  reportGrantEnd(hold) {
+    return this.#endAfterLookup(hold, "NOT_HOLDER", "another may hold it", async (timeoutMs) => {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal).catch((error) => {
+        if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      });
+    });
+  }
+
+  /**
+   * Ends a hold, unless a short lookup has ended it with a better reason. A poll, a probe and a keep-alive may all notice the end.
+   * @param {Hold} hold @param {string} code @param {string} why @param {(timeoutMs: number) => Promise<void>} endWithReason
+   */
+  #endAfterLookup(hold, code, why, endWithReason) {
     const { releases } = this.#limits;
-    let why;
-    this.remove(hold);
-    hold.reasonUnknown = !hold.isOver();
-    if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
-      try {
-        why = await hold.readOperatorReason(now() + Math.min(hold.ttlMs / 6, this.#transport.timeoutMs()));
-        hold.reasonUnknown = false;
-      } catch {
-        // The release asks again.
+    const end = async () => {
+      this.remove(hold);
+      hold.reasonUnknown = !hold.isOver();
+      if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
+        await endWithReason(Math.min(hold.ttlMs / 6, this.#transport.timeoutMs())).catch(() => {}); // the release asks again
+        releases.leave();
       }
-      releases.leave();
-    }
-    hold.end("SESSION_OVER", why ?? "the cluster has ended the session");
+      hold.end(code, why);
+    };
+    hold.endReport ??= end();
+    return hold.endReport;
   }
 
   async #run() {
@@ -3055,7 +3153,7 @@ class Core {
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     this.cleanups = new Cleanups(this.transport, this.signal);
-    const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
+    const expiry = new CredentialExpiry(config, this.transport, (message) => this.warn(message, "CREDENTIAL_EXPIRES"));
     /** @type {Monitor} */
     this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
@@ -3065,11 +3163,11 @@ class Core {
 
   /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
   newRetryLog(code) {
-    return new RetryLog((message) => this.#warn(message, code));
+    return new RetryLog((message) => this.warn(message, code));
   }
 
-  /** @param {string} message @param {string} code */
-  #warn(message, code) {
+  /** Writes a warning to the application's logger, or else emits a process warning. @param {string} message @param {string} code */
+  warn(message, code) {
     if (this.#logger) this.log("warn", message);
     else warn(message, code);
   }
@@ -3295,7 +3393,7 @@ class Claim {
   /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
   release = async () => {
     try {
-      if (this.#hold.sessionEndReport) await this.#hold.sessionEndReport;
+      if (this.#hold.endReport) await this.#hold.endReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -3319,7 +3417,8 @@ class Claim {
 }
 
 /**
- * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end.
+ * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end, even if the work
+ * has failed too.
  * @template T @param {Hold} hold @param {(claim: Claim) => T} work
  */
 async function runWhileHeld(hold, work) {
@@ -3327,9 +3426,12 @@ async function runWhileHeld(hold, work) {
   try {
     hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
-    if (hold.sessionEndReport) await hold.sessionEndReport;
+    if (hold.endReport) await hold.endReport;
     if (!hold.released) hold.check();
     return result;
+  } catch (error) {
+    if (hold.endReport) await hold.endReport;
+    throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
     await hold.close();
   }
@@ -3339,6 +3441,9 @@ async function runWhileHeld(hold, work) {
 
 
 const defaultTtlMs = 10_000;
+const minTtlMs = 500; // as the cluster allows
+const maxTtlMs = 86_400_000;
+const defaultLockDelayMs = 5_500; // a holder that has lost its lock gets 5 s to stop
 
 const optionTypes = {
   waitMs: "number",
@@ -3376,10 +3481,15 @@ class ClaimOptions {
     this.name = name;
     /** undefined: for ever. */
     this.waitMs = waitMs === Infinity ? undefined : waitMs;
+    /** The TTL that the client counts. */
     this.ttlMs = ttlMs;
     this.signal = options.signal;
     /** The request without its session and its timeout. */
     this.fields = claimFields(kind, name, options);
+    // The default lock delay is a longer session, because a claim's delay costs memory and a request. An invalid TTL stays invalid.
+    const extendsSession = options.lockDelayMs === undefined && !this.fields.lockDelayMs && ttlMs >= minTtlMs && ttlMs <= maxTtlMs;
+    /** The TTL that the cluster counts. */
+    this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
     /** The locks that the caller holds while it waits. */
     this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
@@ -3390,7 +3500,8 @@ class ClaimOptions {
  * @returns {Record<string, any>}
  */
 function claimFields(kind, name, options) {
-  const { labels = {}, lockDelayMs, atLeastMs, atMostMs } = options;
+  // A longer session would not extend the maximum hold time, so such a claim carries the default lock delay.
+  const { labels = {}, atLeastMs, atMostMs, lockDelayMs = atMostMs ? defaultLockDelayMs : 0 } = options;
   const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs } = options;
   for (const [option, names] of Object.entries({ or, and })) {
     if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);
@@ -3620,7 +3731,7 @@ class Acquisition {
     const hold = this.#hold;
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
     const nonceBase64 = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex").toString("base64");
-    const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
+    const body = { nonceBase64, ttlMs: Math.round(hold.sessionTtlMs), labels: processLabels() };
     hold.plainOpenRequest = body;
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
@@ -3712,9 +3823,7 @@ class Acquisition {
 
   /** @param {Record<string, any>} details */
   #notGranted(details) {
-    const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
-    const holder = labels.length ? `, ${labels.join(" ")}` : "";
-    return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
+    return new NotGranted(details.code, `${this.#hold.name}: ${describeRejection(details)}`, details);
   }
 
   /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */
@@ -3734,36 +3843,6 @@ class Acquisition {
     hold.endAt(deadline - clockErrorMs);
   }
 }
-
-// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
-
-const failedPrefix = "failed: ";
-const stoppedReason = "stopped";
-
-/**
- * Calls a leader's work, and notes its outcome for the resignation.
- * @template T @param {Hold} hold @param {() => T} work @param {AbortSignal} stop Aborts if the application stops the work.
- */
-async function reportingOutcome(hold, work, stop) {
-  const { reason = "", ended } = hold.predecessor ?? {};
-  // The cluster may be counting failures, and only a success ends them.
-  const followsFailure = reason.startsWith(failedPrefix) || reason === stoppedReason || ended === "expired";
-  try {
-    const result = await work();
-    if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");
-    return result;
-  } catch (error) {
-    if (!stop.aborted && !isCancellation(error)) hold.resignWith(`${failedPrefix}the function threw ${typeNameOf(error)}`);
-    else if (followsFailure) hold.resignWith(stoppedReason);
-    throw error;
-  }
-}
-
-/** Node also wraps the timeout of a signal in an AbortError. @param {any} error */
-const isCancellation = (error) => error?.name === "AbortError" && error.cause?.name !== "TimeoutError";
-
-/** Returns a short name for what was thrown. An error's message may contain secrets. @param {unknown} error */
-const typeNameOf = (error) => (error instanceof Error && /^\w{1,100}$/.test(error.name) ? error.name : "an error");
 
 // A singleton worker: it runs while this process leads, and campaigns again after a loss.
 
@@ -3789,7 +3868,7 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      await hold.sessionEndReport;
+      await hold.endReport;
       if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
@@ -4117,7 +4196,9 @@ class JobCall {
     const began = node_perf_hooks.performance.now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
     const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(node_perf_hooks.performance.now() - began) };
+    await lock.endReport;
     const held = lock.remainingMs() > 0;
+    if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;
     try {
       if (held) next = await this.#plan(lock, end); // an aborted job is recorded too

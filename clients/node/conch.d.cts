@@ -25,7 +25,7 @@ export type Options = {
      */
     waitMs?: number;
     /**
-     * How long the lock outlives a holder that is paused, cut off or killed; 10,000 by default.
+     * How long the lock stays valid without a renewal; 10,000 by default. The lock delay follows.
      */
     ttlMs?: number;
     /**
@@ -37,7 +37,8 @@ export type Options = {
      */
     labels?: Record<string, string>;
     /**
-     * How long the lock stays unavailable if it is lost instead of released.
+     * How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
+     * default.
      */
     lockDelayMs?: number;
     /**
@@ -335,13 +336,13 @@ export type ClientOptions = {
 declare class ConchError extends Error {
     /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
     code: string;
-    /** The fields of the cluster's error response, such as holder, since and holder_labels. */
+    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
     details: Record<string, any>;
     /**
      * Creates an error whose message ends with its code.
      * @param {string} code The error code of the API, such as HELD.
      * @param {string} message
-     * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
+     * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
      */
     constructor(code: string, message: string, details?: Record<string, any>);
 }

@@ -3,15 +3,17 @@
 import { createInterface } from "node:readline";
 import * as conch from "./conch.mjs";
 
-// Some cases let a job fail. Any other warning goes to standard error, and fails the suite.
+// Some cases let a job fail. Any other warning goes to standard error, where the suite accepts only losses.
 process.removeAllListeners("warning").on("warning", (warning) => {
-  if (!warning.message.endsWith("the job fails; this attempt has failed")) console.error(warning);
+  if (!warning.message.endsWith("the job fails; this attempt has failed")) console.error(warning.message);
 });
 
 /** @type {Record<string, { held: conch.Claim, release: (value?: unknown) => void }>} */
 const claims = {};
 /** @type {Record<string, string[]>} By watch: whether it is connected, and then its values. */
 const seen = {};
+/** @type {Record<string, string>} By claim: the message of its last error. */
+const errors = {};
 
 /** @param {string} claim @param {unknown} answer */
 const say = (claim, answer) => console.log(`${claim} ${answer}`);
@@ -76,6 +78,7 @@ const actions = {
   remaining: ({ claim }) => Math.ceil(claims[claim].held.remainingMs()),
   check: ({ claim }) => claims[claim].held.check() ?? "held",
   reason: ({ claim }) => claims[claim].held.signal.reason?.message ?? "held",
+  rejection: ({ claim }) => errors[claim],
   release: ({ claim }) => claims[claim].release(), // hold answers
 };
 
@@ -86,6 +89,7 @@ async function serve(request) {
     if (answer !== undefined) say(request.claim, answer);
   } catch (e) {
     if (!(e instanceof conch.ConchError)) throw e;
+    errors[request.claim] = e.message;
     say(request.claim, `${e.name} ${e.code}`);
   }
 }

@@ -9,7 +9,7 @@ import { maxPolls } from "./limits.mjs";
 import { defaultTtlMs } from "./options.mjs";
 import { clockErrorMs, now, onAbort, pause } from "./timing.mjs";
 import { leaderlessTimeoutMs, maxProbeTimeoutMs, retryPauseMs, silenceTimeoutMs } from "./transport.mjs";
-import { heldDetails, lossyValue } from "./wire.mjs";
+import { describeRejection, heldDetails, lossyValue } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
 /** @import { ClaimOptions } from "./options.mjs" */
@@ -183,7 +183,7 @@ class Acquisition {
     const hold = this.#hold;
     // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
     const nonceBase64 = Buffer.from(randomUUID().replaceAll("-", ""), "hex").toString("base64");
-    const body = { nonceBase64, ttlMs: Math.round(hold.ttlMs), labels: processLabels() };
+    const body = { nonceBase64, ttlMs: Math.round(hold.sessionTtlMs), labels: processLabels() };
     hold.plainOpenRequest = body;
     // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
     const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
@@ -275,9 +275,7 @@ class Acquisition {
 
   /** @param {Record<string, any>} details */
   #notGranted(details) {
-    const labels = Object.entries(details.holder_labels ?? {}).map(([key, value]) => `${key}=${value}`);
-    const holder = labels.length ? `, ${labels.join(" ")}` : "";
-    return new NotGranted(details.code, `${this.#hold.name}: ${details.message}${holder}`, details);
+    return new NotGranted(details.code, `${this.#hold.name}: ${describeRejection(details)}`, details);
   }
 
   /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */

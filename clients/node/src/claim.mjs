@@ -120,7 +120,7 @@ export class Claim {
   /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
   release = async () => {
     try {
-      if (this.#hold.sessionEndReport) await this.#hold.sessionEndReport;
+      if (this.#hold.endReport) await this.#hold.endReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -144,7 +144,8 @@ export class Claim {
 }
 
 /**
- * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end.
+ * Runs work under a granted hold, and releases the hold. It throws Lost if the work was not protected until its end, even if the work
+ * has failed too.
  * @template T @param {Hold} hold @param {(claim: Claim) => T} work
  */
 export async function runWhileHeld(hold, work) {
@@ -152,9 +153,12 @@ export async function runWhileHeld(hold, work) {
   try {
     hold.check();
     const result = await keepingProcessAlive(work(new Claim(hold)));
-    if (hold.sessionEndReport) await hold.sessionEndReport;
+    if (hold.endReport) await hold.endReport;
     if (!hold.released) hold.check();
     return result;
+  } catch (error) {
+    if (hold.endReport) await hold.endReport;
+    throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
     await hold.close();
   }

@@ -45,7 +45,7 @@ export class Core {
     this.limits = new Limits();
     this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
     this.cleanups = new Cleanups(this.transport, this.signal);
-    const expiry = new CredentialExpiry(config, this.transport, (message) => this.#warn(message, "CREDENTIAL_EXPIRES"));
+    const expiry = new CredentialExpiry(config, this.transport, (message) => this.warn(message, "CREDENTIAL_EXPIRES"));
     /** @type {Monitor} */
     this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
     this.keepAlives = new KeepAlives(this.transport, this.monitor);
@@ -55,11 +55,11 @@ export class Core {
 
   /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
   newRetryLog(code) {
-    return new RetryLog((message) => this.#warn(message, code));
+    return new RetryLog((message) => this.warn(message, code));
   }
 
-  /** @param {string} message @param {string} code */
-  #warn(message, code) {
+  /** Writes a warning to the application's logger, or else emits a process warning. @param {string} message @param {string} code */
+  warn(message, code) {
     if (this.#logger) this.log("warn", message);
     else warn(message, code);
   }

@@ -6,14 +6,14 @@ export class ConchError extends Error {
    * Creates an error whose message ends with its code.
    * @param {string} code The error code of the API, such as HELD.
    * @param {string} message
-   * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
+   * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
    */
   constructor(code, message, details = {}) {
     super(`${message} (${code})`);
     this.name = new.target.name;
     /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
     this.code = code;
-    /** The fields of the cluster's error response, such as holder, since and holder_labels. */
+    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
     this.details = details;
   }
 }

@@ -3,6 +3,7 @@
 import { Lost, hasCode, hasCodePrefix, isRetryable, isTransient } from "./errors.mjs";
 import { Exchange } from "./exchange.mjs";
 import { maxRequests } from "./limits.mjs";
+import { lostReason } from "./term-reason.mjs";
 import { keepingProcessAlive, maxTimerMs, now } from "./timing.mjs";
 import { firstTimeoutMs, maxTransferMs, silenceTimeoutMs } from "./transport.mjs";
 import { heldCompare } from "./wire.mjs";
@@ -43,7 +44,6 @@ export class Hold {
   term = 0;
   /** @type {Predecessor | undefined} */
   predecessor;
-  /** When the lock was granted, in Unix milliseconds on the cluster's clock. */
   /** The revision up to which the lock is known to be held. */
   revision = "";
 
@@ -56,8 +56,11 @@ export class Hold {
   transferring = false;
   /** The loss was reported without its cause, because the cluster was slow to tell it. close asks again. */
   reasonUnknown = false;
-  /** Set once the cluster has ended the session. Resolves when the hold has ended with the cause. @type {Promise<void> | undefined} */
-  sessionEndReport;
+  /**
+   * Set once the cluster has reported the end of the grant or its session. Resolves when the hold has ended with the cause.
+   * @type {Promise<void> | undefined}
+   */
+  endReport;
   /** The cluster did not confirm the cancellation of the claim. */
   leftBehind = false;
   /** No node has decided the withdrawal in time, so the request may still be queued or granted. */
@@ -76,11 +79,12 @@ export class Hold {
   #closed;
 
   /** @param {Core} core @param {ClaimOptions} options */
-  constructor(core, { kind, name, ttlMs, fields }) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields }) {
     this.core = core;
     this.kind = kind;
     this.name = name;
     this.ttlMs = ttlMs;
+    this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
     this.method = kind === "locks" ? "Acquire" : "Campaign";
     /** Aborts when the hold ends. The reason is the error Lost. */
@@ -118,6 +122,19 @@ export class Hold {
     if (this.isOver()) throw this.signal.reason;
   }
 
+  /**
+   * Returns the error Lost for work that has failed after the loss. The work's own error becomes its cause, unless the loss has
+   * caused that error, as with an aborted timer.
+   * @param {unknown} error
+   */
+  lossInsteadOf(error) {
+    const lost = this.signal.reason;
+    const causes = new Set();
+    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
+    if (!causes.has(lost)) lost.cause ??= error;
+    return lost;
+  }
+
   /** Sets when the maximum hold time ends. @param {number} deadline */
   endAt(deadline) {
     this.#maxHoldDeadline = deadline;
@@ -138,7 +155,11 @@ export class Hold {
     this.core.held.delete(this);
     this.#ended.abort(lost);
     const givenUp = this.released || transferred || code === "CLOSED";
-    if (this.token && !givenUp) this.core.log("warn", `lost ${this.kind === "locks" ? "lock" : "leadership"} ${lost.message}`);
+    if (this.token && !givenUp) this.#warnOfLoss();
+  }
+
+  #warnOfLoss() {
+    this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.signal.reason.message}`, "LOST");
   }
 
   /**
@@ -195,13 +216,18 @@ export class Hold {
     this.needsRelease = true;
   }
 
-  /** Releases the lock, and ends its session. If no node responds in time, that goes on in the background. It never throws. */
+  /**
+   * Releases the lock, and ends its session. For a lost lock, either request confirms that the work has stopped. If no node responds
+   * in time, the close goes on in the background. It never throws.
+   */
   close() {
     const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
     const began = now();
     return this.#closeWith(async () => {
-      const deadline = this.#closeDeadline(began, 0);
+      const deadline = this.#closeDeadline(began, firstTimeoutMs);
       if (lost && this.reasonUnknown) await this.#findReason((now() + deadline) / 2); // the rest is for the release
+      // A session that the holder has given up may still live, and its interrupted work must not count as released.
+      if (this.#isSessionOver() && !this.fields.lockDelayMs) this.needsRelease = false;
       const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
       await this.#closeSession(empty, deadline);
     });
@@ -234,7 +260,17 @@ export class Hold {
         if (isRetryable(error)) throw error;
       });
     }
-    await send("CloseSession", { session });
+    await send("CloseSession", this.#closeRequest(session));
+  }
+
+  /** Reports whether the holder has lost its session, or has given the session up. */
+  #isSessionOver() {
+    return !this.#isWithdrawn && hasCode(this.signal.reason, "SESSION_OVER");
+  }
+
+  /** Returns the body of CloseSession. @param {string} session */
+  #closeRequest(session) {
+    return this.#isSessionOver() ? { session, reason: lostReason } : { session };
   }
 
   /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
@@ -266,7 +302,7 @@ export class Hold {
       const why = await this.readOperatorReason(Math.min(deadline, now() + transport.timeoutMs())).catch(() => undefined);
       if (!why) return;
       this.#replaceReason("SESSION_OVER", why);
-      this.core.log("warn", this.signal.reason.message);
+      this.#warnOfLoss();
     } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
       await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
         if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
@@ -289,24 +325,24 @@ export class Hold {
   }
 
   /**
-   * Releases the lock, and reports whether that succeeded. For a lost lock, the request says that the holder's work has
-   * stopped, which ends the lock delay.
+   * Releases the lock, and reports whether that succeeded. The request also confirms that the work has stopped, in case the lock
+   * was lost.
    * @param {boolean} lost @param {number} deadline
    */
   async #sendRelease(lost, deadline) {
     const send = (/** @type {string} */ name, fields = {}) => {
-      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ...fields };
+      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ended: true, ...fields };
       return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
     };
     if (!lost) {
       try {
         await send(this.name, this.#resignReason ? { reason: this.#resignReason } : {});
         return true;
-      } catch (error) {
-        if (!hasCode(error, "NOT_HOLDER")) return false; // the end of the session frees the lock, after the full lock delay
+      } catch {
+        return false; // the end of the session frees the lock, after the full lock delay
       }
     }
-    for (const name of this.names) await send(name, { ended: true }).catch(() => {});
+    for (const name of this.names) await send(name).catch(() => {}); // below feature level 7, each lock has a delay of its own
     return false;
   }
 
@@ -340,14 +376,14 @@ export class Hold {
   describeLeftBehind() {
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");
-    const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
+    const seconds = (this.sessionTtlMs + atLeastMs + lockDelayMs) / 1000;
     return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
   }
 
   /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
   async #closeSession(empty, deadline) {
     const closed = this.core.transport
-      .retryUntil("CloseSession", { session: this.session }, deadline)
+      .retryUntil("CloseSession", this.#closeRequest(this.session), deadline)
       .catch((error) => isRetryable(error) && this.core.cleanups.add(this))
       .finally(() => closingSessions.delete(closed));
     if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);

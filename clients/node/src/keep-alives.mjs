@@ -144,9 +144,12 @@ export class KeepAlives {
     this.#overdue = [];
     this.standby.acknowledge(this.#groups.size > 0);
     const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
+    const lost = new Set(response.lost); // the cluster has not extended the time that these holders have to stop
     for (const hold of holds) {
-      if (renewed.has(hold.session)) this.#extend(hold, sent);
-      else this.#expire(hold);
+      if (lost.has(hold.session)) this.#monitor.reportGrantEnd(hold);
+      else if (renewed.has(hold.session)) this.#extend(hold, sent);
+      else this.#monitor.reportSessionEnd(hold);
+      if (hold.endReport) this.remove(hold);
     }
     return true;
   }
@@ -157,12 +160,6 @@ export class KeepAlives {
     hold.renewedAt = sent;
     hold.deadline = sent + hold.ttlMs * safeFraction;
     this.#monitor.refreshPoll(hold);
-  }
-
-  /** @param {Hold} hold */
-  #expire(hold) {
-    this.remove(hold);
-    this.#monitor.reportSessionEnd(hold);
   }
 
   /** @param {number} ttlMs @param {Set<Hold>} group */

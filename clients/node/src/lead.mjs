@@ -33,7 +33,7 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      await hold.sessionEndReport;
+      await hold.endReport;
       if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });

@@ -139,26 +139,39 @@ export class Monitor {
    * @param {Hold} hold
    */
   reportSessionEnd(hold) {
-    hold.sessionEndReport ??= this.#endWithOperatorReason(hold); // a poll, a probe and a keep-alive may all notice the end
-    return hold.sessionEndReport;
+    return this.#endAfterLookup(hold, "SESSION_OVER", "the cluster has ended the session", async (timeoutMs) => {
+      const why = await hold.readOperatorReason(now() + timeoutMs);
+      hold.reasonUnknown = false;
+      if (why) hold.end("SESSION_OVER", why);
+    });
   }
 
-  /** @param {Hold} hold */
-  async #endWithOperatorReason(hold) {
+  /** Ends a hold whose grant the cluster has taken away, although its session lives. @param {Hold} hold */
+  reportGrantEnd(hold) {
+    return this.#endAfterLookup(hold, "NOT_HOLDER", "another may hold it", async (timeoutMs) => {
+      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal).catch((error) => {
+        if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
+      });
+    });
+  }
+
+  /**
+   * Ends a hold, unless a short lookup has ended it with a better reason. A poll, a probe and a keep-alive may all notice the end.
+   * @param {Hold} hold @param {string} code @param {string} why @param {(timeoutMs: number) => Promise<void>} endWithReason
+   */
+  #endAfterLookup(hold, code, why, endWithReason) {
     const { releases } = this.#limits;
-    let why;
-    this.remove(hold);
-    hold.reasonUnknown = !hold.isOver();
-    if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
-      try {
-        why = await hold.readOperatorReason(now() + Math.min(hold.ttlMs / 6, this.#transport.timeoutMs()));
-        hold.reasonUnknown = false;
-      } catch {
-        // The release asks again.
+    const end = async () => {
+      this.remove(hold);
+      hold.reasonUnknown = !hold.isOver();
+      if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
+        await endWithReason(Math.min(hold.ttlMs / 6, this.#transport.timeoutMs())).catch(() => {}); // the release asks again
+        releases.leave();
       }
-      releases.leave();
-    }
-    hold.end("SESSION_OVER", why ?? "the cluster has ended the session");
+      hold.end(code, why);
+    };
+    hold.endReport ??= end();
+    return hold.endReport;
   }
 
   async #run() {

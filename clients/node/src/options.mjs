@@ -9,6 +9,9 @@ import { pathOf } from "./wire.mjs";
 /** @import { ElectOptions, LockOptions } from "./types.mjs" */
 
 export const defaultTtlMs = 10_000;
+const minTtlMs = 500; // as the cluster allows
+const maxTtlMs = 86_400_000;
+const defaultLockDelayMs = 5_500; // a holder that has lost its lock gets 5 s to stop
 
 const optionTypes = {
   waitMs: "number",
@@ -46,10 +49,15 @@ export class ClaimOptions {
     this.name = name;
     /** undefined: for ever. */
     this.waitMs = waitMs === Infinity ? undefined : waitMs;
+    /** The TTL that the client counts. */
     this.ttlMs = ttlMs;
     this.signal = options.signal;
     /** The request without its session and its timeout. */
     this.fields = claimFields(kind, name, options);
+    // The default lock delay is a longer session, because a claim's delay costs memory and a request. An invalid TTL stays invalid.
+    const extendsSession = options.lockDelayMs === undefined && !this.fields.lockDelayMs && ttlMs >= minTtlMs && ttlMs <= maxTtlMs;
+    /** The TTL that the cluster counts. */
+    this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
     /** The locks that the caller holds while it waits. */
     this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
@@ -60,7 +68,8 @@ export class ClaimOptions {
  * @returns {Record<string, any>}
  */
 function claimFields(kind, name, options) {
-  const { labels = {}, lockDelayMs, atLeastMs, atMostMs } = options;
+  // A longer session would not extend the maximum hold time, so such a claim carries the default lock delay.
+  const { labels = {}, atLeastMs, atMostMs, lockDelayMs = atMostMs ? defaultLockDelayMs : 0 } = options;
   const { shared, or = [], and = [], under = [], permits, capacity, value, priority, preempt, tenureMs, agingMs } = options;
   for (const [option, names] of Object.entries({ or, and })) {
     if (!Array.isArray(names) || names.some((n) => typeof n !== "string")) throw new TypeError(`${name}: ${option} is not a list of names`);

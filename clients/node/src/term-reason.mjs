@@ -4,6 +4,8 @@
 
 const failedPrefix = "failed: ";
 const stoppedReason = "stopped";
+/** The reason with which a holder closes a session that it has lost, or given up. */
+export const lostReason = "lost";
 
 /**
  * Calls a leader's work, and notes its outcome for the resignation.
@@ -12,7 +14,7 @@ const stoppedReason = "stopped";
 export async function reportingOutcome(hold, work, stop) {
   const { reason = "", ended } = hold.predecessor ?? {};
   // The cluster may be counting failures, and only a success ends them.
-  const followsFailure = reason.startsWith(failedPrefix) || reason === stoppedReason || ended === "expired";
+  const followsFailure = reason.startsWith(failedPrefix) || [stoppedReason, lostReason].includes(reason) || ended === "expired";
   try {
     const result = await work();
     if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");

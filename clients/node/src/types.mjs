@@ -7,10 +7,11 @@
  * The options that locks and elections share.
  * @typedef {object} Options
  * @property {number} [waitMs] The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
- * @property {number} [ttlMs] How long the lock outlives a holder that is paused, cut off or killed; 10,000 by default.
+ * @property {number} [ttlMs] How long the lock stays valid without a renewal; 10,000 by default. The lock delay follows.
  * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted.
  * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
- * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
+ * @property {number} [lockDelayMs] How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
+ *   default.
  * @property {number} [atLeastMs] The minimum hold time, for which nobody else gets the lock, even after an earlier release.
  * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
  */

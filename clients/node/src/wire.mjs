@@ -60,7 +60,7 @@ export function responseError(endpoint, message, text) {
 
 /** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
 export function heldDetails(error) {
-  const { code, message, definite, sinceUnixMs, holderLabels } = error;
+  const { code, message, definite, sinceUnixMs, holderLabels, stopping } = error;
   /** @type {Record<string, any>} */
   const details = { code, message, definite };
   for (const field of ["holder", "token", "position", "revision"]) {
@@ -68,7 +68,27 @@ export function heldDetails(error) {
   }
   if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
   if (holderLabels) details.holder_labels = holderLabels;
+  if (stopping) {
+    const { session = 0, token = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
+    const times = { remaining_ms: Number(remainingMs), last_heard_ms: Number(lastHeardMs) };
+    details.stopping = { session: Number(session), token: Number(token), ...(labels && { labels }), ...times };
+  }
   return details;
+}
+
+/**
+ * Returns the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping.
+ * @param {Record<string, any>} details
+ */
+export function describeRejection({ message, holder, token, holder_labels: labels = {}, stopping }) {
+  let text = String(message);
+  if (holder && !text.includes(`session ${holder}`)) text += `; held by session ${holder} with token ${token}`;
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+  if (pairs.length) text += `, ${pairs.join(" ")}`;
+  if (!stopping) return text;
+  const who = stopping.labels?.host || `session ${stopping.session}`;
+  const times = `${Math.ceil(stopping.remaining_ms / 1000)} s (last heard ${Math.floor(stopping.last_heard_ms / 1000)} s ago)`;
+  return `${text}; ${who} is stopping, and keeps its place until it confirms its stop, or for ${times}`;
 }
 
 /** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */

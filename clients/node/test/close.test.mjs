@@ -47,7 +47,7 @@ describe("close", { concurrency: true }, () => {
 
     test(`names the lock of ${what} that it cannot withdraw`, async (t) => {
       const { stderr } = await closeAndExit(t, { stuckAt, ttlMs, reachable: false });
-      assert.match(stderr, new RegExp(`ConchWarning: .* so report may stay held for up to ${ttlMs / 1000} s`));
+      assert.match(stderr, new RegExp(`ConchWarning: .* so report may stay held for up to ${ttlMs / 1000 + 5.5} s`));
     });
   }
 });

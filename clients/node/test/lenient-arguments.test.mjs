@@ -21,7 +21,7 @@ test("options whose meaning is clear are converted", async (t) => {
   const { endpoint, last } = await startRecordingNode(t);
   const client = new Client(endpoint);
   await client.lock("name", { ttlMs: "600000", waitMs: "0", shared: 1, signal: false }, (lock) => lock.put("k", "v", { temporary: "yes" }));
-  assert.deepEqual([last.OpenSession.ttlMs, last.Acquire.try, last.Acquire.items[0].mode], [600_000, true, "SHARED"]);
+  assert.deepEqual([last.OpenSession.ttlMs, last.Acquire.try, last.Acquire.items[0].mode], [605_500, true, "SHARED"]);
   assert.equal(last.Txn.success[0].put.session, granted.session);
   await client.elect("name", { ttlMs: 600_000, value: new URL("http://primary/") }, () => {});
   assert.equal(last.Campaign.value, "http://primary/");

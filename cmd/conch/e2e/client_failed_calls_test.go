@@ -71,8 +71,8 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 					if !strings.Contains(out, "the response was lost") {
 						t.Fatalf("the client printed %q, want it to contain \"the response was lost\"", out)
 					}
-					if strings.Contains(out, name+" may stay held for up to 3610 s") != row.cancelIsLost {
-						t.Errorf("the client's error is %q, want %s that the lock may stay held for up to 3610 s",
+					if strings.Contains(out, name+" may stay held for up to 3615.5 s") != row.cancelIsLost {
+						t.Errorf("the client's error is %q, want %s that the lock may stay held for up to 3615.5 s",
 							out, choose(row.cancelIsLost, "a warning", "no warning"))
 					}
 					if row.call != "lock" || row.withOpen {

@@ -43,7 +43,8 @@ test("a job that is removed while it runs stays removed", async () => {
   assert.equal(await conch.get("once/node/removed"), undefined);
 });
 
-test("a lost lock leaves the run without a result", async () => {
+test("a lost lock leaves the run without a result", async (t) => {
+  captureWarnings(t);
   await assert.rejects(
     conch.once("node/lost", { everyMs }, async (lock) => {
       cli("locks", "break", lock.name, "--token", lock.token, "--reason", "test");

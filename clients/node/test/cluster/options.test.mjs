@@ -2,7 +2,7 @@ import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import { test } from "node:test";
 import * as conch from "../../src/index.mjs";
-import { shown, until } from "../helpers.mjs";
+import { captureWarnings, shown, until } from "../helpers.mjs";
 
 test("invalid options and names are rejected", async () => {
   await conch.lock("options", { permits: 1, capacity: 2, atMostMs: 600_000 }, () => {});
@@ -31,7 +31,8 @@ test("the default labels make room for those of the caller", async () => {
   });
 });
 
-test("the signal aborts at the end of the maximum hold time, without a call of check", async () => {
+test("the signal aborts at the end of the maximum hold time, without a call of check", async (t) => {
+  captureWarnings(t);
   const expiring = conch.lock("options", { atMostMs: 300, ttlMs: 600_000 }, (lock) =>
     sleep(60_000, undefined, { signal: lock.signal }).catch(() => {}),
   );

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/index.mjs";
-import { granted, startFakeNode } from "../helpers.mjs";
+import { captureWarnings, granted, startFakeNode } from "../helpers.mjs";
 
 const election = (term) => ({ revision: `${term}0`, election: { createRevision: "1", term: `${term}`, leader: { value: `v${term}` } } });
 const tenure = (term) => ({ term: `${term}`, fromRevision: `${term}0`, value: `v${term}` });
@@ -58,6 +58,7 @@ test("a watch catches up for as long as the history keeps responding", async (t)
 });
 
 test("a lost session is reported without its cause if the history hangs, and the release adds the cause", async (t) => {
+  captureWarnings(t);
   let requests = 0;
   const node = await startFakeNode(t, (method) => {
     if (method.startsWith("/")) return undefined;
