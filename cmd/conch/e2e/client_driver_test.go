@@ -4,15 +4,16 @@ package e2e
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,6 +47,7 @@ type driverProcess struct {
 	process *os.Process
 	in      io.Writer
 	lines   chan string
+	stderr  *driverStderr
 	early   map[string]string // responses that arrived before the test asked, by claim
 	claims  map[string]claimInfo
 	newest  map[string]sdk.Token // the newest token of each lock
@@ -54,10 +56,42 @@ type driverProcess struct {
 	changedAt time.Time               // when the operator last changed something that the client must learn
 }
 
-// claimInfo holds the name, key and token of a claim.
+// claimInfo holds what the suite knows about a claim or a watch.
 type claimInfo struct {
+	do        string // the request that made the claim, such as lock or elect
 	name, key string
 	token     sdk.Token
+	lostAt    time.Time // when the client reported the loss
+}
+
+// lossReport matches a line in which a client reports a lost lock or leadership.
+var lossReport = regexp.MustCompile(`(?i)\blost\b`)
+
+// driverStderr collects the standard error of a driver.
+type driverStderr struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (e *driverStderr) Write(data []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.text = append(e.text, data...)
+	return len(data), nil
+}
+
+// split returns the lines that report a loss, and the other lines.
+func (e *driverStderr) split() (losses, others string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for line := range strings.Lines(string(e.text)) {
+		if lossReport.MatchString(line) {
+			losses += line
+		} else {
+			others += line
+		}
+	}
+	return losses, others
 }
 
 // availableDrivers returns the drivers that can run the clients in a directory. A skipped subtest reports each missing program.
@@ -101,15 +135,15 @@ func startDriverProcess(t *testing.T, endpoints []string, clients, client string
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = clients
 	cmd.Env = slices.Concat(os.Environ(), env, []string{"CONCH=" + binary, "CONCH_ENDPOINTS=" + strings.Join(endpoints, ",")})
-	var complaints bytes.Buffer
-	cmd.Stderr = &complaints
+	stderr := &driverStderr{}
+	cmd.Stderr = stderr
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
 	p := &driverProcess{
-		client: client, process: cmd.Process, in: in,
+		client: client, process: cmd.Process, in: in, stderr: stderr,
 		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimInfo{}, newest: map[string]sdk.Token{},
 		leaders: map[string]*sdk.Session{},
 	}
@@ -124,8 +158,8 @@ func startDriverProcess(t *testing.T, endpoints []string, clients, client string
 		for range p.lines {    // Drain the output.
 		}
 		_ = cmd.Wait() // The process was killed.
-		if complaints.Len() > 0 {
-			t.Errorf("the %s driver wrote to stderr, want no output there: %s", client, complaints.String())
+		if _, others := stderr.split(); others != "" {
+			t.Errorf("the %s driver wrote to stderr, want only reports of losses there: %s", client, others)
 		}
 	})
 	return p
@@ -134,7 +168,7 @@ func startDriverProcess(t *testing.T, endpoints []string, clients, client string
 func (p *driverProcess) sendRequest(claim string, q map[string]any) error {
 	q["claim"] = claim
 	if name, ok := q["name"]; ok {
-		p.claims[claim] = claimInfo{name: name.(string)}
+		p.claims[claim] = claimInfo{do: q["do"].(string), name: name.(string)}
 	} else if q["do"] == "watch" {
 		p.claims[claim] = claimInfo{key: q["key"].(string)}
 	}
@@ -192,11 +226,28 @@ func (p *driverProcess) waitForLoss(claim string, limit time.Duration) error {
 		case left == "0" && time.Since(began) > limit+clientPollInterval:
 			return fmt.Errorf("the client reported the loss after %v, want at most %v", time.Since(began), limit)
 		case left == "0":
+			c := p.claims[claim]
+			c.lostAt = time.Now()
+			p.claims[claim] = c
 			return nil
 		case asked > limit:
 			return fmt.Errorf("after %v the client reports %s ms of remaining lease time, want 0 within %v", asked, left, limit)
 		}
 		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last request comes right at the limit.
+	}
+}
+
+// waitForPrintedLoss waits until the client has reported the loss of a claim on standard error.
+func (p *driverProcess) waitForPrintedLoss(claim string) error {
+	name := p.claims[claim].name
+	for end := time.Now().Add(testenv.Timeout); ; time.Sleep(clientPollInterval) {
+		losses, _ := p.stderr.split()
+		if strings.Contains(losses, name) {
+			return nil
+		}
+		if time.Now().After(end) {
+			return fmt.Errorf("the client printed the losses %q, want one that names %s", losses, name)
+		}
 	}
 }
 

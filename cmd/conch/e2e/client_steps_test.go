@@ -29,6 +29,10 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 	var err error
 	switch strings.TrimSpace(d.Cmd + " " + d.CmdArgs[0].Key) {
 	case "require current": // The cases of version 1.6.0 have this step, which does nothing.
+	case "require level":
+		var level int
+		level, err = strconv.Atoi(strings.Join(d.CmdArgs[0].Vals, ""))
+		s.skipsRest = s.maxLevel != 0 && s.maxLevel < level
 	case "kill leader":
 		var leader *cluster.Node
 		leader, err = s.c.Leader(timeoutContext(t, time.Minute))
@@ -50,6 +54,10 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 	case "stall connections": // The clients' open connections carry no more data. New connections work.
 		for _, r := range s.clientRelays {
 			r.StallConns()
+		}
+	case "stall clients": // The clients reach no node.
+		for _, r := range s.clientRelays {
+			r.SetMode(faultproxy.Stall)
 		}
 	case "delay responses":
 		var delay time.Duration
@@ -100,6 +108,7 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 type clientStep struct {
 	request map[string]any // for the driver; names and keys begin with the client's name
 	limit   time.Duration  // the value of for, within or below; 0 without such an argument
+	after   time.Duration  // the value of after
 	waiters int            // the queue length at which a step with "waits" is done
 }
 
@@ -108,7 +117,7 @@ func (s *clientSuite) parseClientStep(client string, d *datadriven.TestData) (cl
 	if s.isUntimed && slices.Contains([]string{"lock", "elect", "once", "command"}, d.Cmd) {
 		step.request["ttlMs"] = untimedTTL.Milliseconds()
 	}
-	if s.isUntimed && (d.HasArg("for") || d.HasArg("within")) {
+	if s.isUntimed && (d.HasArg("for") || d.HasArg("within") || d.HasArg("after")) {
 		return step, fmt.Errorf("the step depends on time: move its case to %s", deadlineCases)
 	}
 	for _, a := range d.CmdArgs[1:] {
@@ -143,6 +152,12 @@ func (s *clientSuite) parseClientStep(client string, d *datadriven.TestData) (cl
 			step.request[a.Key] = value
 		case "shared", "temporary", "preempt", "retry", "fail":
 			step.request[a.Key] = true
+		case "after":
+			var err error
+			step.after, err = time.ParseDuration(value)
+			if err != nil {
+				return step, err
+			}
 		case "for", "within", "below":
 			var err error
 			step.limit, err = time.ParseDuration(value)
@@ -173,6 +188,21 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 		return "done", s.operator.BreakLock(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, operatorReason)
 	case d.Cmd == "end":
 		return "done", s.endHolderSession(timeoutContext(t, time.Minute), p.claims[claim].name)
+	case d.Cmd == "depose":
+		return "done", s.transferToNextCandidate(timeoutContext(t, time.Minute), p.claims[claim])
+	case d.Cmd == "resign":
+		return "done", s.operator.ResignElection(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, operatorReason)
+	case d.Cmd == "succeed":
+		return "granted", s.acquireAfterLoss(timeoutContext(t, time.Minute), p.claims[claim], step.after, limit)
+	case d.Cmd == "queued":
+		n, err := s.countWaiters(timeoutContext(t, time.Minute), p.claims[claim].do, p.claims[claim].name)
+		return strconv.Itoa(n), err
+	case d.Cmd == "lease":
+		return s.holderTTL(timeoutContext(t, time.Minute), p.claims[claim].name)
+	case d.Cmd == "printed":
+		return "yes", p.waitForPrintedLoss(claim)
+	case d.Cmd == "rejection":
+		return p.describeRejection(claim, q["value"].(string))
 	case d.Cmd == "set", d.Cmd == "lead":
 		defer p.noteChange()
 		return "done", s.applyChanges(timeoutContext(t, time.Minute), d.Cmd, p, p.claims[claim], strings.Split(q["value"].(string), ","))
@@ -236,18 +266,6 @@ func (s *clientSuite) countWaiters(ctx context.Context, do, name string) (int, e
 	}
 	e, err := s.operator.ShowElection(ctx, name)
 	return e.CandidateCount, err
-}
-
-// endHolderSession ends the session of a lock's only holder.
-func (s *clientSuite) endHolderSession(ctx context.Context, name string) error {
-	l, err := s.operator.ShowLock(ctx, name)
-	if err != nil {
-		return err
-	}
-	if len(l.Holders) != 1 {
-		return fmt.Errorf("the holders are %+v, want one", l.Holders)
-	}
-	return s.operator.EndSession(ctx, l.Holders[0].Session, operatorReason)
 }
 
 // describeLoss returns the message with which a client reports a lost lock, or "operator and reason" if the message names both.

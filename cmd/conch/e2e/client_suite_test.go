@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,6 +43,8 @@ type conformanceRun struct {
 	clients string         // the directory with the clients and their cases
 	server  string         // the binary of the nodes
 	secure  bool           // the nodes have TLS and authentication
+	// maxLevel is the feature level of nodes that stay below today's level. The cases that require a higher level do not run.
+	maxLevel int
 	// startProxy starts a proxy in front of the nodes, and returns its address. If it is set, the clients know only that address, and
 	// the sections with faults do not run.
 	startProxy func(*testing.T, *cluster.Cluster) string
@@ -116,6 +119,8 @@ type clientSuite struct {
 	drivers  []*driverProcess
 
 	isUntimed bool // sessions and calls have long timeouts, and no step may have a time limit
+	maxLevel  int  // as in conformanceRun
+	skipsRest bool // the remaining cases require a higher feature level
 
 	endpoints                []string            // the endpoints that the drivers get
 	env                      []string            // the other settings of the drivers
@@ -128,10 +133,13 @@ func (r conformanceRun) startSuite(t *testing.T, section caseSection, isUntimed 
 	if isUntimed && section.fault == "" {
 		cfg.Nodes = 1 // A busy machine can depose a leader of three nodes, and the outcome of a resize or a break is then unknown.
 	}
+	if r.maxLevel != 0 {
+		cfg.Args = []string{fmt.Sprint("--max-level=", r.maxLevel)}
+	}
 	c, err := cluster.New(cfg)
 	must(t, err)
 	closeAtCleanup(t, c)
-	s := &clientSuite{c: c, isUntimed: isUntimed, endpoints: c.Endpoints()}
+	s := &clientSuite{c: c, isUntimed: isUntimed, maxLevel: r.maxLevel, endpoints: c.Endpoints()}
 	operator := sdk.Config{DialTimeout: testenv.Timeout, Operator: "on-call"}
 	if section.fault != "" {
 		s.startRelays(t)
@@ -190,6 +198,9 @@ func leadFromFirstNode(t *testing.T, c *cluster.Cluster, operator *sdk.Client) {
 // runCases runs cases. All clients execute each step at the same time.
 func (s *clientSuite) runCases(t *testing.T, cases string) {
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
+		if s.skipsRest {
+			return d.Expected
+		}
 		if answer, err := s.runSharedStep(t, d); err != nil {
 			t.Fatalf("the step at %s failed: %v", d.Pos, err)
 		} else if answer != "" {

@@ -31,11 +31,12 @@ func TestClientsMeetConformanceDeadlines(t *testing.T) {
 	conformanceRun{secure: true}.checkDeadlines(t)
 }
 
-// TestReleasedClientsWorkWithCurrentNodes runs the clients of the newest release with the cases of that release.
+// TestReleasedClientsWorkWithCurrentNodes runs the clients of the newest release with the cases of that release. The nodes stay at the
+// release's feature level, because the cases expect its rules.
 func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "runs all client cases again")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
-	run := conformanceRun{clients: filepath.Join(released.Newest().NeedSource(t), "clients")}
+	run := conformanceRun{clients: filepath.Join(released.Newest().NeedSource(t), "clients"), maxLevel: released.Newest().Level}
 	if includesJava(t, tier.Quick) {
 		run.clients = released.Newest().NeedJavaBuild(t, "client")
 	}
@@ -47,12 +48,12 @@ func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 func TestCurrentClientsPassConformanceCasesWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the client cases again")
 	t.Parallel()
-	conformanceRun{server: released.Newest().NeedProgram(t)}.checkResults(t)
+	conformanceRun{server: released.Newest().NeedProgram(t), maxLevel: released.Newest().Level}.checkResults(t)
 }
 
 // TestCurrentClientsMeetConformanceDeadlinesWithReleasedNodes runs today's cases of deadlines with the nodes of the newest release.
 func TestCurrentClientsMeetConformanceDeadlinesWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "starts six clusters, and waits for timeouts")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
-	conformanceRun{server: released.Newest().NeedProgram(t)}.checkDeadlines(t)
+	conformanceRun{server: released.Newest().NeedProgram(t), maxLevel: released.Newest().Level}.checkDeadlines(t)
 }
