@@ -115,7 +115,7 @@ def record_repeat(record: logging.LogRecord) -> bool:
         if f"requesting {claim.name!r} again" in record.getMessage():
             say(Begin={**who, "Kind": kind, "Claim": [{"Name": claim.name}], "Invoke": now()})
             say(Count="requests that the client for Python repeated with a new session")
-    return record.levelno > logging.INFO
+    return record.levelno > logging.INFO and not record.getMessage().startswith("lost ")  # Use.lost records a loss
 
 
 logging.getLogger("conch").setLevel(logging.INFO)

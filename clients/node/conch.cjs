@@ -2440,7 +2440,8 @@ class Hold {
         return false; // the end of the session frees the lock, after the full lock delay
       }
     }
-    for (const name of this.names) await send(name).catch(() => {}); // below feature level 7, each lock has a delay of its own
+    // Below feature level 7, each lock has a delay of its own.
+    for (const name of this.names) await send(name).catch(() => {});
     return false;
   }
 
