@@ -16,6 +16,7 @@ type eventStream struct {
 	w                 http.ResponseWriter
 	heartbeatInterval time.Duration // see server.heartbeatInterval
 	started           bool          // the response headers have been sent
+	hasFailed         bool          // a write has failed, so the client has disconnected
 	lastWriteAt       time.Time
 }
 
@@ -39,6 +40,7 @@ func (s *eventStream) sendEvent(name string, m proto.Message) *api.Error {
 		err = coordinator.WithText.Write(s.w, m)
 	}
 	if err != nil {
+		s.hasFailed = true
 		return clientGoneError(err)
 	}
 	return s.write("\n\n")
@@ -65,6 +67,7 @@ func (s *eventStream) write(text string) *api.Error {
 		err = http.NewResponseController(s.w).Flush()
 	}
 	if err != nil {
+		s.hasFailed = true
 		return clientGoneError(err)
 	}
 	return nil

@@ -1,22 +1,29 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"net/http"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/frontend"
 )
 
-// The default and maximum TTL of a session that lives as long as its connection.
+// The default TTL of a session that lives as long as its connection, and the range of TTLs that the cell accepts.
 const (
 	defaultTTLMillis = 10_000
+	minTTLMillis     = 500
 	maxTTLMillis     = 86_400_000
 )
+
+// defaultLockDelayMillis is how long a holder has to stop after its TTL or maximum hold time, unless its request sets a lock delay.
+const defaultLockDelayMillis = 5500
 
 const (
 	// claimSequence is the sequence number of the connection's own claim, set apart from those of other users of the session.
@@ -29,6 +36,34 @@ type holdSpec struct {
 	openRequest *api.OpenSessionRequest
 	// claimRequest returns the acquire or campaign request for the session. It is nil if the connection only holds a session.
 	claimRequest func(session uint64) *api.Request
+	// sessionDelayMillis is how much longer the session is in the cell than the TTL in openRequest, which the node counts.
+	sessionDelayMillis uint64
+	// releaseRequest returns the request that releases the grant when the client disconnects. It is nil unless the node has put the
+	// default lock delay on the claim, where closing the session would start that delay.
+	releaseRequest func(session, token uint64, name string) proto.Message
+}
+
+// addDefaultLockDelay gives the holder time to stop. A longer session does that at no cost, but does not cover the end of a maximum hold
+// time. A claim with such a time therefore gets the delay itself, through claimDelayMillis, and is ended by release.
+func (c *holdSpec) addDefaultLockDelay(
+	atMostMillis uint64, claimDelayMillis *uint64, release func(session, token uint64, name string) proto.Message,
+) {
+	if atMostMillis == 0 {
+		c.sessionDelayMillis = defaultLockDelayMillis
+		return
+	}
+	*claimDelayMillis, c.releaseRequest = defaultLockDelayMillis, release
+}
+
+// lengthenSession adds the lock delay to the requested TTL, as far as the cell allows. An invalid TTL is left for the cell to reject.
+func (c *holdSpec) lengthenSession() {
+	ttl := c.openRequest.GetTtlMs()
+	if ttl < minTTLMillis || ttl > maxTTLMillis {
+		c.sessionDelayMillis = 0
+		return
+	}
+	c.sessionDelayMillis = min(c.sessionDelayMillis, maxTTLMillis-ttl)
+	c.openRequest.TtlMs += c.sessionDelayMillis
 }
 
 // heldSession opens a session for an HTTP connection and keeps the session alive. The client gets an event when its claim is
@@ -44,7 +79,8 @@ type heldSession struct {
 	deadline time.Time
 
 	pendingRequest *api.Request // the request that has no response yet
-	granted        bool         // the client was sent the grant of the claim
+	token          uint64       // the token of the grant that the client was sent; 0 before that
+	grantedName    string       // the election, or one of the granted locks
 	resendAt       time.Time    // when to send pendingRequest; zero while it is in flight
 
 	keepAliveSeq      uint64 // the number of the last keep-alive
@@ -55,10 +91,11 @@ type heldSession struct {
 // holdSession serves a connection until the client closes it or the claim ends.
 func (f *server) holdSession(ctx context.Context, w http.ResponseWriter, who coordinator.Caller, c holdSpec) {
 	ttl := time.Duration(min(c.openRequest.GetTtlMs(), maxTTLMillis)) * time.Millisecond // the cell rejects longer TTLs
+	c.lengthenSession()
 	if conn, ok := who.Conn.(interface{ EndAfterSilence(time.Duration) error }); ok {
 		// Close the connection if the peer is unreachable, to free a dead machine's lock. But wait for two TTLs, because a partitioned
-		// client needs up to one TTL to notice the partition, and curl a few seconds more.
-		if err := conn.EndAfterSilence(2 * ttl); err != nil {
+		// client needs up to one TTL to notice the partition, and curl a few seconds more. A short TTL must still leave time to stop.
+		if err := conn.EndAfterSilence(ttl + max(ttl, time.Duration(c.sessionDelayMillis)*time.Millisecond)); err != nil {
 			coordinator.WriteHTTPError(w, unavailableError("cannot hold a session on this connection: "+err.Error()))
 			return
 		}
@@ -74,22 +111,34 @@ func (f *server) holdSession(ctx context.Context, w http.ResponseWriter, who coo
 	}
 	defer h.stream.Close()
 	endErr := h.run(ctx)
+	hasDisconnected := endErr == nil || h.hasFailed
 	if endErr != nil {
 		h.writeError("lost", endErr)
 	}
-	// When the node shuts down, the client may still be working under the lock for a moment. So the session is not closed, and
-	// expires by its TTL.
-	if h.session != 0 && !errors.Is(context.Cause(ctx), frontend.ErrStopping) && endErr.GetCode() != api.Code_UNAVAILABLE {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeSessionTimeout)
-		defer cancel()
-		// Cancel, so that the next holder is told about the previous real holder, and not about a grant that nobody used.
-		if endErr == nil && c.claimRequest != nil && !h.granted {
-			_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{
-				Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence,
-			})
-		}
-		_, _ = f.local.Do(ctx, who, &api.CloseSessionRequest{Session: h.session}) // if this fails, the session expires by its TTL
+	// A client that is told of a loss may still be working, and cannot confirm its stop. So its session is not closed, and expires
+	// by its TTL. The same holds when the node shuts down.
+	mayBeWorking := h.started && !hasDisconnected
+	if h.session != 0 && !mayBeWorking && endErr.GetCode() != api.Code_UNAVAILABLE && !errors.Is(context.Cause(ctx), frontend.ErrStopping) {
+		f.closeSession(ctx, who, h, hasDisconnected)
 	}
+}
+
+// closeSession closes the session of a client that has disconnected, or whose request was rejected. If that fails, the session expires
+// by its TTL.
+func (f *server) closeSession(ctx context.Context, who coordinator.Caller, h *heldSession, hasDisconnected bool) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeSessionTimeout)
+	defer cancel()
+	cell := h.spec.openRequest.GetCell()
+	switch {
+	case hasDisconnected && h.spec.claimRequest != nil && h.token == 0:
+		// Cancel, so that the next holder is told about the previous real holder, and not about a grant that nobody used.
+		_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{
+			Cell: cell, Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence,
+		})
+	case hasDisconnected && h.spec.releaseRequest != nil:
+		_, _ = f.local.Do(ctx, who, h.spec.releaseRequest(h.session, h.token, h.grantedName))
+	}
+	_, _ = f.local.Do(ctx, who, &api.CloseSessionRequest{Cell: cell, Session: h.session})
 }
 
 // run opens the session, sends the claim and renews the session. It returns why the claim ended, or nil if the client
@@ -117,7 +166,7 @@ func (h *heldSession) run(ctx context.Context) *api.Error {
 		}
 		for _, r := range list {
 			if s := r.GetOpenSession(); s != nil {
-				h.session, h.ttl = s.GetSession(), time.Duration(s.GetTtlMs())*time.Millisecond
+				h.session = s.GetSession()
 				h.deadline, h.nextKeepAliveAt = opened.Add(h.ttl*9/10), opened.Add(h.ttl/3)
 			}
 			if e := h.handleResponse(r); e != nil {
@@ -188,16 +237,18 @@ func (h *heldSession) handleResponse(r *api.Response) *api.Error {
 	case r.GetOpenSession() != nil:
 		h.pendingRequest = nil
 		if h.spec.claimRequest == nil {
-			return h.sendEvent("opened", r.GetOpenSession())
+			opened := proto.CloneOf(r.GetOpenSession())
+			opened.TtlMs -= h.spec.sessionDelayMillis // The client must not count the lock delay as part of its TTL.
+			return h.sendEvent("opened", opened)
 		}
 		h.pendingRequest, h.resendAt = h.spec.claimRequest(h.session), time.Now()
 		h.pendingRequest.Id = 2
 	case r.GetAcquire() != nil:
-		h.pendingRequest, h.granted = nil, h.granted || r.GetAcquire().GetState() == api.ClaimState_CLAIM_GRANTED
-		return h.sendEvent(claimEventName(r.GetAcquire().GetState()), r.GetAcquire())
+		h.pendingRequest = nil
+		return h.sendLockState(r.GetAcquire())
 	case r.GetCampaign() != nil:
-		h.pendingRequest, h.granted = nil, h.granted || r.GetCampaign().GetState() == api.ClaimState_CLAIM_GRANTED
-		return h.sendEvent(claimEventName(r.GetCampaign().GetState()), r.GetCampaign())
+		h.pendingRequest = nil
+		return h.sendCampaignState(r.GetCampaign())
 	case r.GetClaim() != nil:
 		return h.handleClaimEvent(r.GetClaim())
 	case r.GetAlive() != nil:
@@ -213,11 +264,22 @@ func (h *heldSession) handleResponse(r *api.Response) *api.Error {
 	return nil
 }
 
-func claimEventName(s api.ClaimState) string {
-	if s == api.ClaimState_CLAIM_GRANTED {
-		return "granted"
+// sendLockState tells the client that its lock request is queued or granted.
+func (h *heldSession) sendLockState(r *api.AcquireResponse) *api.Error {
+	if r.GetToken() == 0 {
+		return h.sendEvent("queued", r)
 	}
-	return "queued"
+	h.token, h.grantedName = r.GetToken(), cmp.Or(r.GetNames()...)
+	return h.sendEvent("granted", r)
+}
+
+// sendCampaignState tells the client that it is a candidate or the leader.
+func (h *heldSession) sendCampaignState(r *api.CampaignResponse) *api.Error {
+	if r.GetToken() == 0 {
+		return h.sendEvent("queued", r)
+	}
+	h.token, h.grantedName = r.GetToken(), r.GetName()
+	return h.sendEvent("granted", r)
 }
 
 // handleClaimEvent handles the outcome of a queued claim, or the end of a grant.
@@ -228,11 +290,9 @@ func (h *heldSession) handleClaimEvent(c *api.ClaimEvent) *api.Error {
 	case h.spec.claimRequest == nil || c.GetSequence() != claimSequence: // a claim that another client made with this session
 		return h.sendEvent("claim", c)
 	case c.GetGranted() != nil:
-		h.granted = true
-		return h.sendEvent("granted", c.GetGranted())
+		return h.sendLockState(c.GetGranted())
 	case c.GetLeads() != nil:
-		h.granted = true
-		return h.sendEvent("granted", c.GetLeads())
+		return h.sendCampaignState(c.GetLeads())
 	}
 	return c.GetError()
 }

@@ -192,3 +192,40 @@ func TestUnknownHostHeaderIsRejected(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionOfConnectionIncludesDefaultLockDelay(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		_, node := newNode(t)
+		for path, want := range map[string]string{
+			"/locks/a": "15500", "/elections/a?ttlMs=1000": "6500", "/locks/b?ttlMs=86399000": "86400000",
+			"/locks/c?lockDelayMs=0": "10000", "/locks/d?lock_delay_ms=20000": "10000", "/locks/e?atMostMs=60000": "10000",
+		} {
+			session := follow(t, "POST", node+path).expect("granted")["session"]
+			_, shown := call(t, "GET", fmt.Sprint(node, "/sessions/", session), "")
+			if got := shown["session"].(map[string]any)["ttlMs"]; got != want {
+				t.Errorf("POST %s opened a session with a TTL of %v ms, want %s", path, got, want)
+			}
+		}
+		if opened := follow(t, "POST", node+"/sessions").expect("opened"); opened["ttlMs"] != "10000" {
+			t.Errorf("the opened event is %v, want the TTL of 10000 ms on which the client may rely", opened)
+		}
+	})
+}
+
+func TestMaximumHoldTimeIsFollowedByLockDelayUnlessClientDisconnects(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		_, node := newNode(t)
+		for _, path := range []string{"/locks/a", "/elections/a"} {
+			first := follow(t, "POST", node+path+"?atMostMs=60000")
+			first.expect("granted")
+			second := follow(t, "POST", node+path+"?atMostMs=1000&waitMs=5000")
+			second.expect("queued")
+			first.close()
+			second.expect("granted")
+			second.expect("lost")
+			if status, refusal := call(t, "POST", node+path+"?try", ""); status != http.StatusConflict {
+				t.Errorf("trying %s after its maximum hold time returned %d %v, want 409", path, status, refusal)
+			}
+		}
+	})
+}

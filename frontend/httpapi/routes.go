@@ -14,7 +14,8 @@ type route struct {
 	// same name in every message that has it.
 	newMessages func() []proto.Message
 	// newHoldSpec is set for routes whose session lives as long as the connection. It describes the session and its claim.
-	newHoldSpec func(parts []proto.Message) holdSpec
+	// hasLockDelay is true if the request sets a lock delay, which may be 0.
+	newHoldSpec func(parts []proto.Message, hasLockDelay bool) holdSpec
 	// watchSpace is set for routes that can wait for a change. It says whether they watch keys, locks or elections.
 	watchSpace *api.Space
 	// bodyIsValue is set if the request body is the value to store in a key.
@@ -130,8 +131,8 @@ func openSessionMessages() []proto.Message {
 	return []proto.Message{&api.OpenSessionRequest{TtlMs: defaultTTLMillis}}
 }
 
-func sessionHoldSpec(parts []proto.Message) holdSpec {
-	return holdSpec{openRequest: parts[0].(*api.OpenSessionRequest)}
+func sessionHoldSpec(parts []proto.Message, _ bool) holdSpec {
+	return holdSpec{openRequest: parts[0].(*api.OpenSessionRequest), sessionDelayMillis: defaultLockDelayMillis}
 }
 
 // holdLeadershipMessages returns a campaign request, and the request that opens its session.
@@ -139,21 +140,33 @@ func holdLeadershipMessages() []proto.Message {
 	return append(singleMessage[api.CampaignRequest](), openSessionMessages()...)
 }
 
-func leadershipHoldSpec(parts []proto.Message) holdSpec {
+func leadershipHoldSpec(parts []proto.Message, hasLockDelay bool) holdSpec {
 	q := parts[0].(*api.CampaignRequest)
-	return holdSpec{openRequest: parts[1].(*api.OpenSessionRequest), claimRequest: func(session uint64) *api.Request {
+	spec := holdSpec{openRequest: parts[1].(*api.OpenSessionRequest), claimRequest: func(session uint64) *api.Request {
 		q.Session, q.Sequence = session, claimSequence
 		return &api.Request{Op: &api.Request_Campaign{Campaign: q}}
 	}}
+	if !hasLockDelay {
+		spec.addDefaultLockDelay(q.GetAtMostMs(), &q.LockDelayMs, func(session, token uint64, name string) proto.Message {
+			return &api.ResignRequest{Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true}
+		})
+	}
+	return spec
 }
 
 // holdLockMessages returns an acquire request, its single lock item, and the request that opens its session.
 func holdLockMessages() []proto.Message { return append(acquireMessages(), openSessionMessages()...) }
 
-func lockHoldSpec(parts []proto.Message) holdSpec {
+func lockHoldSpec(parts []proto.Message, hasLockDelay bool) holdSpec {
 	q := parts[0].(*api.AcquireRequest)
-	return holdSpec{openRequest: parts[2].(*api.OpenSessionRequest), claimRequest: func(session uint64) *api.Request {
+	spec := holdSpec{openRequest: parts[2].(*api.OpenSessionRequest), claimRequest: func(session uint64) *api.Request {
 		q.Session, q.Sequence = session, claimSequence
 		return &api.Request{Op: &api.Request_Acquire{Acquire: q}}
 	}}
+	if !hasLockDelay {
+		spec.addDefaultLockDelay(q.GetAtMostMs(), &q.LockDelayMs, func(session, token uint64, name string) proto.Message {
+			return &api.ReleaseRequest{Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true}
+		})
+	}
+	return spec
 }

@@ -56,7 +56,9 @@ func (f *server) handler(r route) http.Handler {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // on a closed connection, a later write fails
 		who, _ := coordinator.CallerOf(q.Context())
 		if r.newHoldSpec != nil {
-			f.runStream(w, q, func(ctx context.Context) { f.holdSession(ctx, w, who, r.newHoldSpec(request)) })
+			query := q.URL.Query()
+			spec := r.newHoldSpec(request, query.Has("lockDelayMs") || query.Has("lock_delay_ms"))
+			f.runStream(w, q, func(ctx context.Context) { f.holdSession(ctx, w, who, spec) })
 			return
 		}
 		g := &cellRequest{caller: who, request: request[0], missingIsOK: q.Header.Get(missingStatusHeader) == "200"}
