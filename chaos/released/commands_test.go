@@ -14,6 +14,9 @@ import (
 // correctedDefaults lists the flags whose default in the newest release gave a wrong result. The flags still accept the same values.
 var correctedDefaults = []string{
 	"conch snapshot save --keep int, default \"48\"", // A single save deleted older backups. Only --every has that default.
+	// A Consul session without a TTL silently ended after a day.
+	"conch dev --consul-require-ttl bool, default \"false\"",
+	"conch serve --consul-require-ttl bool, default \"false\"",
 }
 
 // TestCommandsAreCompatibleWithNewestRelease checks that every command and documented flag of the newest release still exists, with the

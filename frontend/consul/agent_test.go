@@ -107,7 +107,7 @@ func TestCreatingSessionWithoutTTLLogsWarning(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		var log logBuffer
-		c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Log = &log })
+		c := startNodeWith(t, Config{AllowNoTTL: true}, func(cfg *coordinator.Config) { cfg.Log = &log })
 		c.createSession(`{"Name":"timed","TTL":"10s"}`)
 		c.createSession(`{"Name":"forever"}`)
 		poll.Eventually(t, "the warning about the session without a TTL", func() bool {
@@ -116,10 +116,10 @@ func TestCreatingSessionWithoutTTLLogsWarning(t *testing.T) {
 	})
 }
 
-func TestRequireTTLRejectsSessionsWithoutTTL(t *testing.T) {
+func TestSessionsWithoutTTLAreRejectedByDefault(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
-		c := startNodeWith(t, Config{RequireTTL: true}, func(*coordinator.Config) {})
+		c := startNodeWith(t, Config{}, func(*coordinator.Config) {})
 		for _, body := range []string{"", "{}", `{"TTL":""}`, `{"TTL":"0s"}`} {
 			c.expectResponse("PUT session/create", body, "400 the session has no TTL")
 		}

@@ -41,7 +41,7 @@ func (c client) keyIndex(key string) uint64 {
 // TestIndexRisesOnlyWhenKeyOrLockChanges checks that a key's index rises exactly when the key or its lock changes.
 func TestIndexRisesOnlyWhenKeyOrLockChanges(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
-		c := startNodeWith(t, Config{}, func(*coordinator.Config) {})
+		c := startNodeWith(t, Config{AllowNoTTL: true}, func(*coordinator.Config) {})
 		a, b := c.createSession(`{"LockDelay":"0s"}`), c.createSession("")
 		var last uint64
 		for _, step := range []struct {

@@ -36,8 +36,8 @@ type server struct {
 type Config struct {
 	// Cell is the cell that the clients see.
 	Cell string
-	// RequireTTL rejects sessions without a TTL. Otherwise such a session lasts for 24 hours, even if its client has died.
-	RequireTTL bool
+	// AllowNoTTL accepts sessions without a TTL. Such a session lasts for 24 hours, whether or not its client lives.
+	AllowNoTTL bool
 }
 
 // Frontend is [NewFrontend] for a cell, with the default settings.

@@ -23,8 +23,9 @@ type client struct {
 	url, token string
 }
 
+// startNode starts a node that accepts sessions without a TTL, which no test has to renew.
 func startNode(t *testing.T) (*frontendtest.Node, client) {
-	n := frontendtest.Start(t, Frontend("default"))
+	n := frontendtest.Start(t, NewFrontend(Config{Cell: "default", AllowNoTTL: true}))
 	return n, client{t: t, url: "http://" + n.ClientAddress()}
 }
 

@@ -173,9 +173,10 @@ func (c *httpCall) handleSessionCreate(ctx context.Context) (any, *api.Error) {
 	case len(q.ServiceChecks) > 0 ||
 		slices.ContainsFunc(append(q.Checks, q.NodeChecks...), func(id string) bool { return id != "serfHealth" }):
 		return nil, frontend.Invalid("sessions with health checks are not supported: set a TTL, and renew the session")
-	case ttl == 0 && c.server.config.RequireTTL:
+	case ttl == 0 && !c.server.config.AllowNoTTL:
 		return nil, frontend.Invalid("the session has no TTL, which this node rejects (--consul-require-ttl): Conch has no health checks " +
-			"that would end the session when its machine fails. Set a TTL, and renew the session")
+			"that would end the session when its machine fails. Set a TTL and renew the session, " +
+			"or start the nodes with --consul-require-ttl=false")
 	}
 	incarnation, e := c.cellIncarnation(ctx)
 	if e != nil {
@@ -193,7 +194,7 @@ func (c *httpCall) handleSessionCreate(ctx context.Context) (any, *api.Error) {
 		c.server.warnNoTTL.Do(func() {
 			c.Local.Log().Warn().Uint64("session", id).Str("name", labels["name"]).Str("host", labels["host"]).
 				Msg("a Consul client created a session without a TTL: if the client dies, its locks stay held for 24 hours. " +
-					"Set a TTL in the client, and reject such sessions with --consul-require-ttl")
+					"Set a TTL in the client, and remove --consul-require-ttl=false")
 		})
 	}
 	return struct{ ID string }{sessionUUID(incarnation, id)}, e
@@ -231,22 +232,32 @@ func (c *httpCall) handleSessionRenew(ctx context.Context) (any, *api.Error) {
 }
 
 // handleSessionDestroy closes a session of the client's own identity. A session of another identity is force-ended, as by an
-// operator.
+// operator. For a session that has already ended, both also end the wait for its former holders.
 func (c *httpCall) handleSessionDestroy(ctx context.Context) (any, *api.Error) {
-	s, e := c.findSession(ctx, c.request.PathValue("id"))
-	if s == nil {
+	text := c.request.PathValue("id")
+	incarnation, e := c.cellIncarnation(ctx)
+	id := parseSessionUUID(incarnation, text)
+	if e != nil || id == 0 {
 		return true, e
 	}
-	e = c.CloseSession(ctx, s.id)
+	r, e := frontend.DoIdempotent[*api.ShowSessionResponse](ctx, c.Client, &api.ShowSessionRequest{Session: id})
+	hasEnded := e.GetCode() == api.Code_SESSION_NOT_FOUND
+	if !hasEnded && toConsulSession(incarnation, r.GetSession()) == nil {
+		return true, e
+	}
+	e = c.CloseSession(ctx, id)
 	if e.GetCode() == api.Code_SESSION_NOT_FOUND && e.GetDefinite() {
 		_, e = frontend.DoIdempotent[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{
-			Session: s.id, Reason: "destroyed by a client of Consul",
+			Session: id, Reason: "destroyed by a client of Consul", Force: true,
 		})
+	}
+	if hasEnded && (e.GetCode() == api.Code_SESSION_NOT_FOUND || e.GetCode() == api.Code_PERMISSION_DENIED) {
+		return true, nil
 	}
 	if e.GetCode() != api.Code_SESSION_NOT_FOUND {
 		return true, e
 	}
-	s, e = c.findSession(ctx, s.ID)
+	s, e := c.findSession(ctx, text)
 	if s != nil {
 		return nil, frontend.Errorf(api.Code_PERMISSION_DENIED,
 			"session %s belongs to another identity: ending it requires the break permission on that identity's sessions", s.ID)

@@ -74,10 +74,11 @@ func (c *stateRequest) claimLabels(i lockInfo) map[string]string {
 	return labels
 }
 
-// lockHolder describes the current holder of a state's lock.
+// lockHolder describes the current or stopping holder of a state's lock.
 type lockHolder struct {
 	session, token uint64 // both are 0 if the lock has no holder but is unavailable, as during its lock delay
 	isTerraform    bool   // the lock was acquired through this frontend
+	isStopping     bool   // the holder has lost the lock, and keeps its place until it has stopped
 	forSingleWrite bool   // the lock is held only for one write by a run that does not use locking
 	cached         bool   // a Go client has cached the lock, and may not be using it
 	info           lockInfo
@@ -92,6 +93,13 @@ func (c *stateRequest) currentHolder(ctx context.Context) (*lockHolder, *api.Err
 		return nil, nil
 	case e != nil:
 		return nil, e
+	case len(r.GetLock().GetHolders()) == 0 && len(r.GetLock().GetStopping()) > 0:
+		s := r.GetLock().GetStopping()[0]
+		h := c.describeHolder(s.GetSession(), s.GetToken(), s.GetLabels())
+		h.isStopping = true
+		h.info.Info = fmt.Sprintf("this holder has lost the lock, which passes on when the holder has stopped, or in %v",
+			(time.Duration(s.GetRemainingMs()) * time.Millisecond).Round(time.Second))
+		return h, nil
 	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
 		return nil, nil
 	case len(r.GetLock().GetHolders()) == 0:
@@ -100,24 +108,33 @@ func (c *stateRequest) currentHolder(ctx context.Context) (*lockHolder, *api.Err
 		}, nil
 	}
 	first := r.GetLock().GetHolders()[0]
-	l := first.GetLabels()
-	ours := l["client"] == clientKind
+	h := c.describeHolder(first.GetSession(), first.GetToken(), first.GetLabels())
+	h.forSingleWrite = h.isTerraform && first.GetLabels()["id"] == ""
+	h.cached = frontend.MayBeFree(r.GetLock())
+	h.info.Created = time.UnixMilli(first.GetSinceUnixMs()).UTC()
+	return h, nil
+}
+
+// describeHolder converts the labels l of a grant to Terraform's form.
+func (c *stateRequest) describeHolder(session, token uint64, l map[string]string) *lockHolder {
 	return &lockHolder{
-		session:        first.GetSession(),
-		token:          first.GetToken(),
-		isTerraform:    ours,
-		forSingleWrite: ours && l["id"] == "",
-		cached:         frontend.MayBeFree(r.GetLock()),
+		session:     session,
+		token:       token,
+		isTerraform: l["client"] == clientKind,
 		info: lockInfo{
-			ID:        cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())),
+			ID:        cmp.Or(l["id"], fmt.Sprintf("token-%d", token)),
 			Operation: l["operation"],
 			Info:      l["info"],
 			Version:   l["version"],
 			Who:       strings.Trim(l["user"]+"@"+l["host"], "@"),
-			Created:   time.UnixMilli(first.GetSinceUnixMs()).UTC(),
 			Path:      c.key,
 		},
-	}, nil
+	}
+}
+
+// isHeldByRun reports whether h is the Terraform run with the given lock ID, and still holds the lock. h may be nil.
+func (h *lockHolder) isHeldByRun(id string) bool {
+	return h != nil && h.isTerraform && !h.isStopping && h.info.ID == id
 }
 
 // acquireOrGetHolder tries to acquire the lock with a new session, and returns the lock's holder. taken reports whether the
@@ -162,16 +179,16 @@ func (c *stateRequest) tryAcquire(ctx context.Context, i lockInfo, ttl time.Dura
 // response.
 func (c *stateRequest) lock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
 	h, _, e := c.acquireOrGetHolder(ctx, i, runLockTTL)
-	if e != nil || (h.isTerraform && h.info.ID == i.ID) {
+	if e != nil || h.isHeldByRun(i.ID) {
 		return nil, e
 	}
 	return h, nil
 }
 
-// releaseLock releases a lock that the caller's identity holds, and closes its session.
+// releaseLock releases a lock that the caller's identity holds, or confirms the stop of its holder, and closes the session.
 func (c *stateRequest) releaseLock(ctx context.Context, h *lockHolder) *api.Error {
 	_, e := frontend.DoIdempotent[*api.ReleaseResponse](ctx, c.Client, &api.ReleaseRequest{
-		Session: h.session, Sequence: releaseSequence, Name: c.key, Token: h.token,
+		Session: h.session, Sequence: releaseSequence, Name: c.key, Token: h.token, Ended: true,
 	})
 	if e == nil || e.GetCode() == api.Code_NOT_HOLDER {
 		_ = c.CloseSession(ctx, h.session) // the session held only this lock
@@ -181,7 +198,8 @@ func (c *stateRequest) releaseLock(ctx context.Context, h *lockHolder) *api.Erro
 }
 
 // unlock releases the lock, or returns its holder if the holder has a different ID. A normal unlock repeats the lock info from
-// LOCK. force-unlock sends only an ID or nothing, and breaks the lock, which the audit log records.
+// LOCK. force-unlock sends only an ID or nothing, and breaks the lock by force, which the audit log records. Both also end the wait for
+// a run that has lost its lock.
 func (c *stateRequest) unlock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
 	h, e := c.currentHolder(ctx)
 	switch {
@@ -197,9 +215,9 @@ func (c *stateRequest) unlock(ctx context.Context, i lockInfo) (*lockHolder, *ap
 		}
 	}
 	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{
-		Name:   c.key,
-		Token:  h.token,
-		Reason: "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes),
+		Name:       c.key,
+		ForceToken: h.token,
+		Reason:     "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes),
 	})
 	switch e.GetCode() {
 	case api.Code_OK:
@@ -238,7 +256,7 @@ func (c *stateRequest) withLock(ctx context.Context, id, operation string, chang
 	switch h, e := c.currentHolder(ctx); {
 	case e != nil:
 		return nil, e
-	case h == nil || !h.isTerraform || h.info.ID != id:
+	case !h.isHeldByRun(id):
 		return nil, c.lockLostError()
 	default:
 		return nil, change(h.token)

@@ -38,7 +38,9 @@ func TestServeNormalizesSettingsFromFlagsEnvironmentAndFile(t *testing.T) {
 		LogFormat:      "text",
 		InitialCluster: []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}},
 		AllowHosts:     []string{"a.example", "b.example"},
-		Frontends:      config.Frontends{Etcd: config.DefaultCell, ZooKeeper: config.NoCell, Redis: config.NoCell, Consul: config.NoCell},
+		Frontends: config.Frontends{
+			Etcd: config.DefaultCell, ZooKeeper: config.NoCell, Redis: config.NoCell, Consul: config.NoCell, ConsulRequireTTL: true,
+		},
 	}
 	file, args, env := filepath.Join(t.TempDir(), "conch.toml"), []string{"serve"}, map[string]string{}
 	var text strings.Builder

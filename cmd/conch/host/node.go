@@ -171,7 +171,7 @@ func frontendConstructors(d config.Frontends) []func(*coordinator.Local) coordin
 		list = append(list, disabled.Redis)
 	}
 	if config.FrontendEnabled(d.Consul) {
-		list = append(list, consul.NewFrontend(consul.Config{Cell: d.Consul, RequireTTL: d.ConsulRequireTTL}))
+		list = append(list, consul.NewFrontend(consul.Config{Cell: d.Consul, AllowNoTTL: !d.ConsulRequireTTL}))
 	} else {
 		list = append(list, disabled.Consul)
 	}
