@@ -217,7 +217,7 @@ func TestElectWithoutCommandPrintsStateChanges(t *testing.T) {
 				signalOnce(syscall.SIGINT)()
 			}
 		})
-		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "-o", format})
+		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "--lock-delay", "0s", "-o", format})
 		ended := describeEndReasons(leaderTenures(c, "x"))
 		if code != 0 {
 			t.Errorf("elect -o %s: got exit code %d, want 0", format, code)

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/testkit/memcell"
 )
@@ -90,7 +92,6 @@ func TestLockHandleExpiryIsShownAsEarlierOfTTLAndAtMost(t *testing.T) {
 				{"lock deploy --wait 1s -- true", "through a handle that expires in "},
 				{"lock deploy --wait 6s -- true", "through a handle that expires in "},
 				{"locks release " + handle, "released lock deploy"},
-				{"locks release --endpoints n9:1 " + handle, `conch: the cell "default" at n9:1 holds no lock for this handle`},
 			} {
 				got := execute(c, strings.Fields(step.command)...)
 				text := got.out + got.err
@@ -103,4 +104,31 @@ func TestLockHandleExpiryIsShownAsEarlierOfTTLAndAtMost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReleaseOfLostHandleExitsWith70(t *testing.T) {
+	for name, lose := range map[string]func(*memcell.Node){
+		"expired": func(*memcell.Node) { time.Sleep(2 * time.Minute) },
+		"broken": func(c *memcell.Node) {
+			c.Ask(&api.BreakLockRequest{Name: "deploy", Token: c.Lock("deploy").GetToken()})
+		},
+		"ended": func(c *memcell.Node) {
+			c.Ask(&api.EndSessionRequest{Session: c.Lock("deploy").GetHolders()[0].GetSession()})
+		},
+	} {
+		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
+			handle, _, _ := strings.Cut(execute(c, "locks", "acquire", "deploy", "--ttl", "1m").out, " ")
+			lose(c)
+			for range 2 {
+				checkExit(t, name, execute(c, "locks", "release", handle), 70, "lost lock deploy before its release ("+name+")")
+			}
+			checkExit(t, name+": the next holder", execute(c, "locks", "acquire", "deploy", "--try"), 0)
+		})
+	}
+}
+
+func TestReleaseOfHandleInAnotherClusterExitsWith70(t *testing.T) {
+	handle, _, _ := strings.Cut(execute(clitest.NewCell(t), "locks", "acquire", "deploy").out, " ")
+	got := execute(clitest.NewCell(t), "locks", "release", "--endpoints", "n9:1", handle)
+	checkExit(t, "locks release", got, 70, `the cell "default" at n9:1 has no record of this handle's lock`)
 }

@@ -12,17 +12,18 @@ import (
 )
 
 // After connecting, a command waits for one round trip to get its lock, and for one to release it. Each takes a second of
-// virtual time here. A request that is not safe to abandon waits for its session first.
-func TestLockAndElectTakeTwoOrThreeRoundTrips(t *testing.T) {
+// virtual time here. A request that is not safe to abandon waits for its session first. conch lock waits for the response to
+// its hello too, because it then checks for elections while it requests the lock.
+func TestLockAndElectTakeFewRoundTrips(t *testing.T) {
 	for args, want := range map[string]time.Duration{
-		"lock x":       2,
-		"lock x --try": 2,
-		"lock x --wait 1m --and y --lock-delay 1m --at-most 1h --label a=b": 2,
-		"lock x --permits 1 --capacity 2":                                   2,
+		"lock x":       3,
+		"lock x --try": 3,
+		"lock x --wait 1m --and y --lock-delay 1m --at-most 1h --label a=b": 3,
+		"lock x --permits 1 --capacity 2":                                   3,
 		"elect x":                                                           2,
 		"elect x --try --priority 3":                                        2,
-		"lock x --ttl 1h":                                                   3,
-		"lock x --at-least 1m":                                              3,
+		"lock x --ttl 1h":                                                   4,
+		"lock x --at-least 1m":                                              4,
 		"elect x --priority 3 --preempt":                                    3,
 	} {
 		t.Run(args, func(t *testing.T) {

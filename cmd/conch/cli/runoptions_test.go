@@ -22,7 +22,7 @@ import (
 func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 	taken := func(c *memcell.Node) {
 		c.Claim("x")
-		c.Campaign(&api.CampaignRequest{Name: "x"})
+		c.Campaign(&api.CampaignRequest{Name: "y"})
 	}
 	unreleased := func(c *memcell.Node) {
 		memcell.Fail[*api.ReleaseRequest](c, memcell.Reject(api.Code_INTERNAL, "out of order"))
@@ -59,7 +59,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 	}{
 		{"held", "lock x --try -E 0 -- true", taken, 0, ""},
 		{"held, as JSON", "lock x --try -o json -- true", taken, 75, ""},
-		{"led", "elect x --try -- true", taken, 75, ""},
+		{"led", "elect y --try -- true", taken, 75, ""},
 		{"no leader", "lock x --timeout 10ms -- true", makeLeaderless, 69, "leader"},
 		{"not released", "lock x -- true", unreleased, 0, ""},
 		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", nil, 2, ""},
@@ -121,12 +121,12 @@ func TestSessionLabelsIncludeCommandArgumentsOnlyWithShowArgs(t *testing.T) {
 func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		for _, tt := range []struct {
-			command, is string
-			outer       memcell.Claim
-		}{{"lock", "held", c.Claim("x")}, {"elect", "led", c.Campaign(&api.CampaignRequest{Name: "x"})}} {
+			command, name, is string
+			outer             memcell.Claim
+		}{{"lock", "x", "held", c.Claim("x")}, {"elect", "y", "led", c.Campaign(&api.CampaignRequest{Name: "y"})}} {
 			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)},
-				tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
-			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+describeHolder(tt.outer)+
+				tt.command, tt.name, "--try", "-E", "0", "--quiet", "--", "true")
+			if got.code != 0 || got.err != "conch: "+tt.name+" is "+tt.is+" "+describeHolder(tt.outer)+
 				", you would be 1st in line: this command already runs under that holder\n" {
 				t.Errorf("%s --try: got %v, want exit code 0 and a message that the command already runs under the holder", tt.command, got)
 			}

@@ -19,6 +19,8 @@ func (p *Printer) electionRow(e sdk.ElectionInfo) []string {
 	if l := e.Leader; l != nil {
 		row[3], row[5] = p.Since(l.Since), truncate(describeSession(l.Identity, l.Session, l.Labels), maxLabelColumnWidth)
 		row[6] = truncate(Escape(l.Value.String()), maxLabelColumnWidth)
+	} else if e.Stopping != nil {
+		row[5] = "none, " + summarizeStopping(*e.Stopping)
 	} else if e.DelayedUntil != nil {
 		row[5] = "none, lock delay ends " + p.Until(e.DelayedUntil)
 	}
@@ -37,6 +39,8 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 	switch {
 	case e.Leader != nil:
 		state = "led"
+	case e.Stopping != nil:
+		state = "no leader yet: " + summarizeStopping(*e.Stopping)
 	case e.DelayedUntil != nil:
 		state = "no leader yet: the lock delay ends " + p.Until(e.DelayedUntil)
 	}
@@ -50,6 +54,9 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 	}
 	if e.PreemptedAt != nil {
 		t.addLine("  will be preempted %s", p.Until(e.PreemptedAt))
+	}
+	if e.Stopping != nil {
+		t.addStopping(*e.Stopping)
 	}
 	if last := e.Last; last != nil {
 		t.addLine("previous leader: %s", describePredecessor(*last))

@@ -18,6 +18,8 @@ type Failure struct {
 	Token    sdk.Token     `json:"token,omitempty"`
 	Since    time.Time     `json:"since,omitzero"`
 	Position int           `json:"position,omitempty"`
+	// Stopping is the former holder that the request had to wait for, or nil.
+	Stopping *sdk.StoppingHolder `json:"stopping,omitempty"`
 }
 
 // FailureOf converts err to its JSON form.
@@ -27,7 +29,7 @@ func (p *Printer) FailureOf(err error) Failure {
 	switch {
 	case errors.As(err, &e):
 		f.Code, f.Definite = string(e.Code), e.Definite
-		f.Holder, f.Token, f.Position = e.Holder, e.Token, e.Position
+		f.Holder, f.Token, f.Position, f.Stopping = e.Holder, e.Token, e.Position, e.Stopping
 		if !e.Since.IsZero() {
 			f.Since = e.Since.UTC()
 		}
@@ -49,9 +51,22 @@ func (p *Printer) DescribeError(err error) string {
 	if errors.As(err, &e) && e.Code == sdk.CodePermissionDenied { // The message names the resource, so the request's name adds nothing.
 		return SingleLine(strings.Replace(err.Error(), e.Error(), errorMessage(e), 1))
 	}
-	if e == nil || e.Holder == 0 || errors.As(err, new(*sdk.UnconfirmedError)) {
+	if e == nil || (e.Holder == 0 && e.Stopping == nil) || errors.As(err, new(*sdk.UnconfirmedError)) {
 		return SingleLine(err.Error())
 	}
+	switch {
+	case e.Stopping == nil:
+		return p.describeConflict(e)
+	case e.Holder != 0:
+		return p.describeConflict(e) + "; " + describeStopping(*e.Stopping)
+	case errors.Is(e, sdk.ErrWaitTimedOut):
+		return Escape(e.Name) + ": timed out waiting for its former holder: " + describeStopping(*e.Stopping)
+	}
+	return WaitsFor(e.Name, *e.Stopping)
+}
+
+// describeConflict formats a rejection that names the current holder or leader.
+func (p *Printer) describeConflict(e *sdk.Error) string {
 	name := Escape(e.Name)
 	holder := p.describeHolder("", e.Holder, e.HolderLabels, e.Since, e.Token)
 	if e.HolderExpiresIn > 0 {

@@ -40,6 +40,12 @@ func (p *Printer) lockRow(l sdk.LockInfo) []string {
 	default:
 		holder, since = Count(len(l.Holders), "holder"), p.Since(l.Holders[0].Since)
 	}
+	switch {
+	case len(l.Stopping) > 0 && len(l.Holders) > 0:
+		holder += "; " + summarizeStopping(l.Stopping...)
+	case len(l.Stopping) > 0:
+		holder = summarizeStopping(l.Stopping...)
+	}
 	waiting := ""
 	if l.WaiterCount > 0 {
 		waiting = strconv.Itoa(l.WaiterCount)
@@ -68,6 +74,8 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	switch {
 	case len(l.Holders) > 0:
 		state = "held, " + formatMode(l)
+	case len(l.Stopping) > 0:
+		state = summarizeStopping(l.Stopping...)
 	case l.DelayedUntil != nil:
 		state = "free, but unavailable: the lock delay ends " + p.Until(l.DelayedUntil)
 	}
@@ -95,6 +103,7 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 	if len(rows) > 0 {
 		t.addSection("holders", []string{"SESSION", "TOKEN", "SINCE", "ENDS", "PERMITS", "VALUE", "IDENTITY", "LABELS"}, rows)
 	}
+	t.addStopping(l.Stopping...)
 	rows = nil
 	for _, w := range l.Waiters {
 		rows = append(rows, []string{

@@ -17,6 +17,7 @@ const maxWaitingTTL = 7 * time.Second
 // Acquire waits for a lock, detaches it with the TTL of the request, and prints its handle.
 func Acquire(ctx context.Context, a *Program, r Request, c Claim) error {
 	handleTTL := r.TTL
+	r.LockDelay.Explicit = true // A handle has no default delay, because nothing tells its holder to stop.
 	r.TTL = min(handleTTL, maxWaitingTTL)
 	return r.withWaiter(a, func(p *waiter) error { return (&lockRun{p, &c}).acquireHandle(ctx, handleTTL) })
 }
@@ -63,7 +64,7 @@ func (l *lockRun) explainDetachError(err error, lock *sdk.Lock, ttl time.Duratio
 	}
 	l.reportedSession = lock.Session()
 	return exitWith(ExitNoCluster,
-		fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break): %s",
+		fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break --force): %s",
 			l.request.Description, max(ttl+l.request.effectiveLockDelay(), l.request.AtLeast), describeTimeout(err)))
 }
 

@@ -149,6 +149,9 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 			outcome = sdk.ErrStop
 		}
 		c.release(l, func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
+		if c.handler != nil && (h.result == nil || h.hasStopped(*h.result)) {
+			c.startLockDelay(l)
+		}
 		return err
 	}
 	_, s := c.clientAndSession()
@@ -157,9 +160,7 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return err
 	}
 	if err := h.holdUntilSignal(); err != nil {
-		if l.Delay() == 0 {
-			h.endLockDelay(child.Result{Lost: true}) // An unhealthy leader without a command has no work to wait for.
-		}
+		defer c.startLockDelay(l)
 		state.State, state.Reason = "lost", c.program.Messages.DescribeError(l.Err())
 		return errors.Join(c.printState(state), err)
 	}
@@ -169,6 +170,18 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 		return err
 	}
 	return &interruptedError{syscall.SIGINT, c.request.Description}
+}
+
+// startLockDelay is for a leader that never confirms its stop, because a load balancer or the reader of its output needs time to
+// react. If the leadership was taken away, it closes the session, so that the next leader waits only for the lock delay, and not for the
+// session's deadline too. The next campaign opens a new session.
+func (c *electRun) startLockDelay(l *sdk.Leadership) {
+	if !errors.Is(l.Err(), sdk.ErrBroken) && !errors.Is(l.Err(), sdk.ErrTransferred) {
+		return
+	}
+	ctx, done := c.cleanupContext(min(c.program.Timeout, closeTimeout))
+	defer done()
+	_ = l.Session().Close(ctx) // If the request is lost, the deadline still ends the wait.
 }
 
 // wasAskedToStop reports whether the command ended after a terminating signal, or because of --on-contention. r may be nil.
@@ -203,7 +216,7 @@ func (c *electRun) printState(s report.CandidacyStatus) error {
 // addLeaderToError returns a copy of the rejection that names the current leader or the lock delay. It returns nil if the
 // rejection already names the leader, or if the leader is unknown.
 func (c *electRun) addLeaderToError(ctx context.Context, client *sdk.Client, rejection sdk.Error) *sdk.Error {
-	if rejection.Holder != 0 {
+	if rejection.Holder != 0 || rejection.Stopping != nil {
 		return nil
 	}
 	info, err := client.ShowElection(ctx, c.election.Name)
@@ -234,6 +247,9 @@ func (c *electRun) findBlocker(ctx context.Context, client *sdk.Client, s *sdk.S
 	o.description = name + " has no leader yet"
 	if info.DelayedUntil != nil {
 		o.description = name + " is in its lock delay; the next leader is elected " + words.Until(info.DelayedUntil)
+	}
+	if info.Stopping != nil {
+		o.description = report.WaitsFor(c.election.Name, *info.Stopping)
 	}
 	if l := info.Leader; l != nil {
 		o.description = words.LedBy(c.election.Name, *l)

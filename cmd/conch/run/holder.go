@@ -28,7 +28,7 @@ type holder struct {
 	hasRivals func(ctx context.Context, next map[string]string) bool
 	// stdoutCopy and stderrCopy receive copies of the command's output. They may be nil.
 	stdoutCopy, stderrCopy io.Writer
-	// afterLoss is called when the command has ended after a loss, before the lock delay is cut short. It may be nil.
+	// afterLoss is called when the command has ended after a loss, before the stop is confirmed. It may be nil.
 	afterLoss func()
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
 	mayGiveUp func() bool
@@ -101,7 +101,7 @@ func (s *holder) run(extraEnv ...string) error {
 		if s.afterLoss != nil {
 			s.afterLoss()
 		}
-		s.endLockDelay(result)
+		s.confirmStop(result)
 		e := t.newLossError(lost, ": %v; %s", describeStop(t.Cmd[0], result))
 		e.final = result.Terminated || result.GaveUp
 		return exitWith(ExitLost, e)
@@ -119,22 +119,28 @@ func (s *holder) run(extraEnv ...string) error {
 	return nil
 }
 
-// handleLossBeforeStart ends the lock delay, and returns the error for a tenure that ended before the command could start.
+// handleLossBeforeStart confirms the stop, and returns the error for a tenure that ended before the command could start.
 func (s *holder) handleLossBeforeStart() error {
 	why := cmp.Or(s.tenure.Err(), errLeaseExpired)
-	s.endLockDelay(child.Result{Lost: true})
+	s.confirmStop(child.Result{Lost: true})
 	return exitWith(ExitLost, s.request.newLossError(why, " before %[3]s was started: %[2]v", s.request.Cmd[0]))
 }
 
-// endLockDelay tells the cell that the command has exited after a loss, so that the next holder can start before the lock delay
-// is over. It keeps the delay if any of the command's work may still be running.
-func (s *holder) endLockDelay(r child.Result) {
-	if r.GaveUp || r.GuardDied || r.SearchSkipped || len(r.Unstoppable) > 0 || (!r.Lost && s.request.Leftovers == child.LeaveLeftovers) {
+// hasStopped reports whether all of the command's work has certainly ended with the result r.
+func (s *holder) hasStopped(r child.Result) bool {
+	leavesProcesses := !r.Lost && s.request.Leftovers == child.LeaveLeftovers
+	return !r.GaveUp && !r.GuardDied && !r.SearchSkipped && len(r.Unstoppable) == 0 && !leavesProcesses
+}
+
+// confirmStop tells the cell that the command has exited after a loss, so that the next holder can start at once. It does nothing
+// if any of the command's work may still be running.
+func (s *holder) confirmStop(r child.Result) {
+	if !s.hasStopped(r) {
 		return
 	}
 	ctx, done := s.cleanupContext(min(s.program.Timeout, closeTimeout))
 	defer done()
-	_ = s.tenure.EndDelay(ctx) // If the request is lost, the delay runs to its end.
+	_ = s.tenure.EndDelay(ctx) // If the request is lost, the next holder waits for the deadline and the lock delay.
 }
 
 // warnUnstoppable reports processes that conch cannot stop. It prints even with --quiet, because the exit code suggests that the

@@ -73,8 +73,8 @@ func TestLockDelayCoversTimeForCommandToExit(t *testing.T) {
 				tt.flags, delay, grace, tt.delay, tt.grace)
 		}
 		r.Cmd = nil
-		if delay := r.effectiveLockDelay(); delay != 0 && !strings.Contains(tt.flags, "--lock-delay") {
-			t.Errorf("%q without a command: the lock delay is %v, want 0", tt.flags, delay)
+		if delay := r.effectiveLockDelay(); delay != tt.delay {
+			t.Errorf("%q without a command: the lock delay is %v, want %v", tt.flags, delay, tt.delay)
 		}
 	}
 }

@@ -19,8 +19,13 @@ type Claim struct {
 }
 
 // Lock acquires a lock, runs the command, and releases the lock. Without a command, it holds the lock until a signal arrives.
+// It fails with an ElectionConflictError if an election with the lock's name has a leader.
 func Lock(ctx context.Context, a *Program, r Request, c Claim) error {
-	return r.withWaiter(a, func(p *waiter) error { return (&lockRun{p, &c}).run(ctx) })
+	return r.withWaiter(a, func(p *waiter) error {
+		l := &lockRun{p, &c}
+		p.precondition = l.checkElections
+		return l.run(ctx)
+	})
 }
 
 // lockRun is one invocation of conch lock. conch once also uses it for the job's lock.
@@ -92,13 +97,18 @@ func (l *lockRun) lockWithDeadlockCheck(ctx context.Context, s *sdk.Session, wai
 // addHolderToError returns a copy of the rejection that names the holder or the lock delay, and which of several locks is held.
 // It returns nil if there is nothing to add.
 func (l *lockRun) addHolderToError(ctx context.Context, c *sdk.Client, rejection sdk.Error) *sdk.Error {
-	if rejection.Holder != 0 && len(l.lock.Names) == 1 {
+	if (rejection.Holder != 0 || rejection.Stopping != nil) && len(l.lock.Names) == 1 {
 		return nil
 	}
 	for _, name := range l.lock.Names {
 		info, err := c.ShowLock(ctx, name)
 		if err != nil {
 			continue
+		}
+		if rejection.Holder == 0 && len(info.Stopping) > 0 {
+			longest := report.LongestStopping(info.Stopping)
+			rejection.Name, rejection.Stopping = name, &longest
+			return &rejection
 		}
 		if rejection.Holder == 0 && info.DelayedUntil != nil {
 			return l.lockDelayError(rejection, info.DelayedUntil)
@@ -138,6 +148,8 @@ func (l *lockRun) findBlocker(ctx context.Context, c *sdk.Client, s *sdk.Session
 				h, o.outerKind = info.Holders[i], "lock"
 			}
 			o.description = words.HeldBy(name, h)
+		case len(info.Stopping) > 0:
+			o.description = report.WaitsFor(name, report.LongestStopping(info.Stopping))
 		case info.DelayedUntil != nil:
 			o.description = report.Escape(name) + " is in its lock delay, and becomes available " + words.Until(info.DelayedUntil)
 		default:

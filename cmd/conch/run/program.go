@@ -16,6 +16,8 @@ type Program struct {
 	Timeout time.Duration // limits the first contact with the cluster, and each later query
 	// Cell is the name of the cell. Endpoints is the environment entry with the cluster's addresses, as NAME=VALUE.
 	Cell, Endpoints string
+	// HasCredential is true if the client presents a credential or a certificate. Only Lock uses it.
+	HasCredential bool
 
 	Results  *report.Printer // prints results to standard output
 	Messages *report.Printer // formats times, holders and errors for messages
@@ -63,5 +65,5 @@ type Tenure interface {
 	Contended() <-chan struct{}
 	Contention() (sdk.Contention, error)
 	Discard(ctx context.Context) error
-	EndDelay(ctx context.Context) error // call it after a loss, once the command has ended
+	EndDelay(ctx context.Context) error // confirms the stop; call it after a loss, once the command has ended
 }

@@ -79,11 +79,8 @@ func (d *LockDelayFlag) Type() string { return "duration" }
 // effectiveLockDelay returns the lock delay to request from the cell. The default is long enough for a command that takes all of
 // --kill-after to exit.
 func (t *Request) effectiveLockDelay() time.Duration {
-	switch {
-	case t.LockDelay.Explicit:
+	if t.LockDelay.Explicit {
 		return t.LockDelay.Duration
-	case len(t.Cmd) == 0:
-		return 0
 	}
 	return min(t.KillAfter, MaxLockDelay-lockDelayMargin) + lockDelayMargin
 }
@@ -95,9 +92,8 @@ func (t *Request) effectiveLockDelay() time.Duration {
 //	   SIGTERM ------------------|------- lock delay ---------------------|
 //	      |------- grace ------- SIGKILL                     |-- margin --|
 //
-// The whole grace period must fit into the lock delay. The client does give up an expired session after 90% of its TTL,
-// but it then closes the session, which may start the delay at once. After a break, a preemption or an operator's end of
-// the session, the delay is already running when the client finds out.
+// The whole grace period must fit into the lock delay, because the delay may already be running when the client learns of the
+// loss, as after --at-most or a forced break.
 func (t *Request) gracePeriod(delay time.Duration) time.Duration {
 	return min(max(delay-lockDelayMargin, 0), t.KillAfter)
 }

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,8 @@ type waiter struct {
 	signals <-chan os.Signal
 	// firstClaim makes the first session open together with the request that follows, which saves a round trip. It may be nil.
 	firstClaim sdk.SessionOption
+	// precondition runs while the first session opens, and its error ends the wait. It may be nil.
+	precondition func(context.Context, *sdk.Client) error
 	// healthTimeout is how long the health check that precedes a request may take, in addition to --timeout. It is 0 without one.
 	healthTimeout time.Duration
 
@@ -141,8 +144,14 @@ func (p *waiter) connect(ctx context.Context) error {
 	if p.firstClaim != nil {
 		opts = append(opts, p.firstClaim)
 	}
+	var checking sync.WaitGroup
+	var checkErr error
+	if p.precondition != nil {
+		checking.Go(func() { checkErr = p.precondition(ctx, c) })
+	}
 	_, err = p.ensureSession(ctx, opts...)
-	return err
+	checking.Wait()
+	return cmp.Or(err, checkErr)
 }
 
 // awaitSession is ensureSession with a repeated warning while the client cannot connect because of its credential.
@@ -168,7 +177,9 @@ func (p *waiter) ensureSession(ctx context.Context, opts ...sdk.SessionOption) (
 		return s, nil
 	}
 	opts = append(opts, p.request.sessionOptions()...)
-	s, err := c.NewSession(ctx, append(opts, sdk.WithTTL(p.request.TTL), sdk.WithLabels(p.request.Labels))...)
+	// The lock request carries the whole lock delay, so that --lock-delay can also shorten it.
+	opts = append(opts, sdk.WithTTL(p.request.TTL), sdk.WithSessionLockDelay(0), sdk.WithLabels(p.request.Labels))
+	s, err := c.NewSession(ctx, opts...)
 	if err != nil {
 		return nil, err
 	}

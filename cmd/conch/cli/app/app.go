@@ -157,7 +157,8 @@ func ignoresQuiet(err error) bool {
 	var start *child.StartError
 	var skew *once.ClockSkewError
 	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, &skew) ||
-		errors.As(err, new(run.OuterHolderError)) || errors.As(err, new(run.FenceError)) || errors.Is(err, sdk.ErrInvalid)
+		errors.As(err, new(run.OuterHolderError)) || errors.As(err, new(run.ElectionConflictError)) ||
+		errors.As(err, new(run.FenceError)) || errors.Is(err, sdk.ErrInvalid)
 }
 
 // Printer returns a Printer that writes to out in the format selected by --output.

@@ -249,9 +249,8 @@ identity, so that one job cannot use another job's session.`,
 		Long: `Clients that use the token lose access immediately. Sessions that use the revoked token expire only
 after their TTL, so each lock holder stops before the next holder starts.
 
-Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately. With
---end-sessions, a lock's next holder may start while the previous holder is still working, and only
-resources that check the fencing token are protected.`,
+Use --end-sessions if the token was stolen: it ends all sessions of the identity immediately, so their
+fencing tokens are invalid and their keys are deleted. Their locks still wait for the holders to stop.`,
 		Example: "  conch auth credential revoke k5vx7qjc3dzzq2pa",
 		Args:    app.ExactArgs("ID"),
 		RunE:    runWithAuthEditor(func(e *authEditor, args []string) error { return e.revokeToken(args[0], endSessions) }),

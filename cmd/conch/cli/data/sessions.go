@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -41,13 +42,17 @@ func SessionsCommand() *cobra.Command {
 			})
 		}),
 	}
-	reason := ""
+	reason, force := "", false
 	end := &cobra.Command{
-		Use: "end ID --reason TEXT", Short: "End a client's session, and release its locks",
-		Long: `Atomically releases the session's locks, cancels its queued lock requests and deletes its keys. The
-client is notified, and sees the reason.`,
-		Example: `  conch sessions end 17 --reason "host a is gone"`,
-		Args:    app.ExactArgs("ID"),
+		Use: "end ID --reason TEXT", Short: "End a client's session, and take its locks away",
+		Long: `Atomically takes the session's locks and leaderships away, cancels its queued lock requests and deletes
+its keys. The client is notified, and sees the reason. Each lock or leadership passes on when the client
+confirms its stop, or when the rest of its TTL and its lock delay have passed.
+
+` + app.ForceHelp,
+		Example: `  conch sessions end 17 --reason "the worker hangs"
+  conch sessions end 17 --force --reason "host a is down"`,
+		Args: app.ExactArgs("ID"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			id, err := app.ParseNumber("ID", args[0])
 			if err != nil {
@@ -57,14 +62,20 @@ client is notified, and sees the reason.`,
 				return err
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				if err := c.EndSession(ctx, sdk.SessionID(id), reason); err != nil {
+				stopping, err := c.EndSessionWithResult(ctx, sdk.SessionID(id), sdk.Intervention{Reason: reason, Force: force})
+				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done("ended session "+args[0], map[string]any{"id": id})
+				return a.StdoutPrinter().Intervention(report.Intervention{
+					Text: "ended session " + args[0], Fields: map[string]any{"id": id},
+					Stopping: stopping, Outcome: "what it held passes on",
+					ForceCommand: a.ForceCommand(reason, "conch sessions end %s", args[0]),
+				})
 			})
 		}),
 	}
 	end.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the client and the audit log (at most 256 bytes)")
+	app.AddForceFlag(end, &force, "CONCH_END_FORCE")
 	return app.CommandGroup("sessions", "Inspect and end sessions (leases that own locks and keys)",
 		"  conch sessions ls\n  conch sessions show 17", ls, show, end)
 }

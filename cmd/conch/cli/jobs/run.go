@@ -104,7 +104,7 @@ func (j *jobRunner) request(ctx context.Context) (*run.JobRequest, error) {
 	if j.reason != "" {
 		labels[run.ReasonLabel] = j.reason
 	}
-	session, err := j.client.NewSession(ctx, sdk.WithLabels(labels))
+	session, err := j.client.NewSession(ctx, sdk.WithSessionLockDelay(0), sdk.WithLabels(labels)) // No work runs under the lock.
 	if err != nil {
 		return nil, err
 	}

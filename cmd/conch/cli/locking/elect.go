@@ -81,7 +81,10 @@ exits:
   NAME candidate
   NAME leader TOKEN
   NAME lost TOKEN REASON
-  NAME resigned TOKEN`,
+  NAME resigned TOKEN
+
+The next leader then waits for the lock delay after a loss, so that the reader of these lines has time to
+stop its work.`,
 		Example: `  conch elect primary --value 10.0.0.7:5432 -- ./serve --primary
   conch elect nightly --once --try --at-least 1m -E 0 --quiet -- ./report.sh   # skip if there is a leader
   conch elect primary --priority 10 --preempt -- ./serve # replace a leader with a lower priority

@@ -101,6 +101,7 @@ type leaderAction struct {
 	pastTense string // the verb in the default reason, such as "resigned"
 	token     string // the value of --token
 
+	force  bool // the value of --force, which only resign has
 	reason string
 	a      *app.App
 	name   string // the election's name
@@ -131,7 +132,8 @@ func (f *leaderAction) check(a *app.App, name string) error {
 	return nil
 }
 
-// leaderToken returns the fencing token of the leader to act on: from --token, from CONCH_TOKEN, or else the current leader's.
+// leaderToken returns the fencing token of the leader to act on: from --token, from CONCH_TOKEN, or else the current leader's. With
+// --force, a stopping leader counts too.
 func (f *leaderAction) leaderToken(ctx context.Context, c *sdk.Client) (sdk.Token, error) {
 	what, token := "--token", f.token
 	if election, _ := f.a.Getenv("CONCH_ELECTION"); token == "" && election == f.name {
@@ -145,6 +147,9 @@ func (f *leaderAction) leaderToken(ctx context.Context, c *sdk.Client) (sdk.Toke
 	e, err := c.ShowElection(ctx, f.name)
 	if err != nil {
 		return 0, app.WithOpAndName(err, f.op, f.name)
+	}
+	if e.Stopping != nil && f.force {
+		return e.Stopping.Token, nil
 	}
 	if e.Leader == nil {
 		return 0, &sdk.Error{Op: f.op, Name: f.name, Code: sdk.CodeNotFound, Definite: true, Message: "the election has no leader"}
@@ -163,6 +168,11 @@ func (f *leaderAction) enclosingSession(token sdk.Token) sdk.SessionID {
 		return 0
 	}
 	return sdk.SessionID(session)
+}
+
+// forceCommand returns the command that ends the wait for the leader with the given token.
+func (f *leaderAction) forceCommand(token sdk.Token) string {
+	return f.a.ForceCommand(f.reason, "conch elections resign %s --token=%s", f.name, token.String())
 }
 
 func electionsProclaim() *cobra.Command {
@@ -203,9 +213,11 @@ func electionsResign() *cobra.Command {
 	c := &cobra.Command{
 		Use: "resign NAME", Short: "End the current term, so that the next candidate is elected",
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
-		Long: `The leader is notified. If the leader keeps working, only resources that check the fencing token are
-protected. The history shows "released" if the leader's own command resigned, and "broken" if anyone
-else ended the term.
+		Long: `The leader is notified, and its token is invalid at once. The next leader is elected when the old one
+confirms its stop, or when the rest of its TTL and its lock delay have passed. If the leader's own
+command resigns, the next leader is elected at once, and the history shows "released" instead of "broken".
+
+` + app.ForceHelp + `
 
 If no new leader is elected because a former leader's minimum term (--at-least) has not passed, run
 this command with that leader's fencing token as --token to cancel the rest of the minimum term.
@@ -222,21 +234,25 @@ this command with that leader's fencing token as --token to cancel the rest of t
 				if err != nil {
 					return err
 				}
-				if leader := f.enclosingSession(t); leader != 0 {
+				var stopping *sdk.StoppingHolder
+				if leader := f.enclosingSession(t); leader != 0 && !f.force {
 					err = c.ResignAs(ctx, f.name, leader, t, f.reason)
 				} else {
-					err = c.ResignElection(ctx, f.name, t, f.reason)
+					stopping, err = c.ResignElectionWithResult(ctx, f.name, t, sdk.Intervention{Reason: f.reason, Force: f.force})
 				}
 				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done(fmt.Sprintf("ended the leadership of %s, token %d", f.name, t),
-					map[string]any{"name": f.name, "token": t})
+				return a.StdoutPrinter().Intervention(report.Intervention{
+					Text: fmt.Sprintf("ended the leadership of %s, token %d", f.name, t), Fields: map[string]any{"name": f.name, "token": t},
+					Stopping: stopping, Outcome: "it passes on", ForceCommand: f.forceCommand(t),
+				})
 			})
 		}),
 	}
 	f.addTokenFlag(c)
 	f.addReasonFlag(c)
+	app.AddForceFlag(c, &f.force, "CONCH_RESIGN_FORCE")
 	return c
 }
 
@@ -245,12 +261,12 @@ func electionsTransfer() *cobra.Command {
 	c := &cobra.Command{
 		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
-		Long: `Makes CANDIDATE the leader, regardless of its queue position. The transfer is atomic, so observers see
-one change. CANDIDATE is the session ID of a waiting candidate, or its --value if that value is
-unique. If no candidate matches, nothing changes.
+		Long: `Makes CANDIDATE the leader, regardless of its queue position. CANDIDATE is the session ID of a waiting
+candidate, or its --value if that value is unique. If no candidate matches, nothing changes.
 
-If the current leader has a lock delay, the election has no leader until the delay ends. After the
-delay, CANDIDATE is elected if it is still waiting.
+The election has no leader until the old leader confirms its stop, or until the rest of its TTL and its
+lock delay have passed. CANDIDATE is then elected if it is still waiting. If the old leader is down, end
+that wait with conch elections resign --force.
 
 ` + leaderTokenHelp,
 		Example: `  conch elections show primary       # list the candidates
@@ -273,15 +289,21 @@ delay, CANDIDATE is elected if it is still waiting.
 				if err != nil {
 					return err
 				}
-				next, err := c.TransferElection(ctx, f.name, t, session, f.reason)
+				next, err := c.TransferElectionWithResult(ctx, f.name, t, session, f.reason)
 				if err != nil {
 					return err
 				}
-				text := fmt.Sprintf("%s is led by session %d, token %d", f.name, session, next)
-				if next == 0 {
+				text := fmt.Sprintf("%s is led by session %d, token %d", f.name, session, next.Token)
+				switch {
+				case next.Stopping != nil:
+					text = fmt.Sprintf("%s will be led by session %d", f.name, session)
+				case next.Token == 0:
 					text = fmt.Sprintf("%s will be led by session %d after the previous leader's lock delay", f.name, session)
 				}
-				return a.StdoutPrinter().Done(text, map[string]any{"name": f.name, "session": session, "token": next})
+				return a.StdoutPrinter().Intervention(report.Intervention{
+					Text: text, Fields: map[string]any{"name": f.name, "session": session, "token": next.Token},
+					Stopping: next.Stopping, Outcome: "it passes on", ForceCommand: f.forceCommand(t),
+				})
 			})
 		}),
 	}

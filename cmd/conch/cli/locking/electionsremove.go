@@ -18,8 +18,7 @@ func electionsRemove() *cobra.Command {
 		Use: "rm NAME", Short: "Remove a retired election, and end its warnings and alerts",
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),
 		Long: `Removes the election NAME from the lists and the metrics. The command fails while the election has a
-leader or a candidate, or its last leader's lock delay has not ended. It needs only the permission to
-campaign.
+leader or a candidate, or its last leader is still stopping. It needs only the permission to campaign.
 
 The command leads the election for a moment, so observers and the history see one more term, with an
 empty value. The next candidate starts the election again.`,
@@ -45,14 +44,14 @@ empty value. The next candidate starts the election again.`,
 // removeElection ends an election with a term that has the reserved reason. It also does so for an election without a record, whose
 // alert can outlast the record.
 func removeElection(ctx context.Context, c *sdk.Client, name string) (wasStored bool, err error) {
-	session, err := c.NewSession(ctx, sdk.WithLabels(app.ProcessLabels(nil, false)))
+	session, err := c.NewSession(ctx, sdk.WithSessionLockDelay(0), sdk.WithLabels(app.ProcessLabels(nil, false)))
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = session.Close(ctx) }() // A session that stays open expires, and holds nothing after the resignation.
 	term, err := session.Campaign(ctx, name, nil, sdk.WithWait(0))
 	if errors.Is(err, sdk.ErrHeld) {
-		return false, fmt.Errorf("election %s is in use, and was not removed: stop its candidates, and wait for the lock delay; see %s",
+		return false, fmt.Errorf("election %s is in use, and was not removed: stop its candidates, and wait for its leader to stop; see %s",
 			app.Quote(name), shellcmd.Format("conch elections show %s", name))
 	}
 	if err != nil {

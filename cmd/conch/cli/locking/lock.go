@@ -64,11 +64,15 @@ a token that is lower than the highest it has seen.
 With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
 conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
 
+A lock does not exclude the leader of an election with the same name. So conch lock fails with exit
+code 75 if that election has a leader when conch starts, unless conch runs under that leader. To replace
+the leader, use conch elect --preempt. The check is skipped without the permission to observe the election.
+
 ` + commandTerminationHelp + `
 
 Without CMD, conch prints NAME and TOKEN, and holds the lock until it is interrupted or its parent
 process exits. Under nohup (SIGHUP ignored), or if the parent is PID 1, conch keeps the lock after the
-parent exits.
+parent exits. Without CMD, conch never confirms a stop, so the lock delay always follows a loss.
 
 --at-least sets a minimum hold time, which applies even if CMD exits sooner. Use --at-least so that a
 short job does not run a second time when a machine with a slow clock starts it late. --at-most sets a
@@ -95,7 +99,15 @@ short job can finish before another machine tries the lock, and then runs twice.
 			if err := r.checkFenceNesting(a); err != nil {
 				return err
 			}
-			return run.Lock(ctx, newProgram(a), r.Request, r.Claim)
+			cfg, err := a.ClientConfig()
+			if err != nil {
+				return err
+			}
+			program := newProgram(a)
+			program.HasCredential = cfg.CredentialFile != "" || a.Global.Cert != ""
+			// Connect at once, so that the lock request and the check for an election share the next round trip.
+			program.Connect = func(ctx context.Context) (*sdk.Client, error) { return a.Dial(ctx, cfg) }
+			return run.Lock(ctx, program, r.Request, r.Claim)
 		}),
 	}
 	f := c.Flags()

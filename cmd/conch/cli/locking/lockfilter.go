@@ -81,11 +81,13 @@ func (s lockFilter) apply(pages iter.Seq2[[]sdk.LockInfo, error]) iter.Seq2[[]sd
 	}
 }
 
-// isHeldByHost reports whether a holder of the lock runs on host. The match ignores case, as DNS does, and a host name without a
-// domain matches any domain.
+// isHeldByHost reports whether a current or stopping holder of the lock runs on host. The match ignores case, as DNS does, and a host
+// name without a domain matches any domain.
 func isHeldByHost(l sdk.LockInfo, host string) bool {
-	return slices.ContainsFunc(l.Holders, func(h sdk.Holder) bool {
-		short, _, _ := strings.Cut(h.Labels["host"], ".")
-		return strings.EqualFold(h.Labels["host"], host) || strings.EqualFold(short, host)
-	})
+	matches := func(labels map[string]string) bool {
+		short, _, _ := strings.Cut(labels["host"], ".")
+		return strings.EqualFold(labels["host"], host) || strings.EqualFold(short, host)
+	}
+	return slices.ContainsFunc(l.Holders, func(h sdk.Holder) bool { return matches(h.Labels) }) ||
+		slices.ContainsFunc(l.Stopping, func(s sdk.StoppingHolder) bool { return matches(s.Labels) })
 }

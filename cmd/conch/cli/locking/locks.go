@@ -48,21 +48,23 @@ func locksLs() *cobra.Command {
 func locksBreak() *cobra.Command {
 	token, reason, force := "", "", false
 	c := &cobra.Command{
-		Use: "break NAME --token T --reason TEXT", Short: "Release a lock by force", SuggestFor: []string{"unlock"},
+		Use: "break NAME --token T --reason TEXT", Short: "Take a lock away from its holder", SuggestFor: []string{"unlock"},
 		Annotations: app.Traits{FirstArg: app.LockName}.Annotations(),
-		Long: `Takes the lock NAME from the holder with the fencing token T, and grants it to the next waiter. The
-command fails if T is not a current token, so it never breaks a later holder's lock by mistake. The
-holder is notified. If the holder keeps working, only resources that check the fencing token are
-protected.
+		Long: `Takes the lock NAME from the holder with the fencing token T. The command fails if T is not a current
+token, so it never breaks a later holder's lock by mistake.
+
+The holder is notified, and its token is invalid at once. The lock passes on when the holder confirms
+its stop, or when the rest of its TTL and its lock delay have passed. The command does not wait for
+that: it prints the longest time that the next holder has to wait.
+
+` + app.ForceHelp + `
+After a restore or recovery, --force also ends the wait on all locks that T held.
 
 To cancel the remaining minimum hold time (--at-least) of a released lock, break the lock with its
-last holder's token. conch locks show NAME prints that token.
-Breaking a lock never shortens its lock delay, because the holder may still be running.
-
-After a restore or recovery, a lock that was held stays unavailable for its holder's TTL. --force
-ends that wait on all locks that T held. Use it only if all their former holders have stopped.`,
-		Example: `  conch locks break backup --token 91 --reason "host a is gone"`,
-		Args:    app.NameAndArgs(),
+last holder's token. conch locks show NAME prints that token.`,
+		Example: `  conch locks break backup --token 91 --reason "the run hangs"
+  conch locks break backup --token 91 --force --reason "host a is down"`,
+		Args: app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if token == "" {
 				return app.UsageErrorf("--token is required: find the current token with %s",
@@ -76,22 +78,22 @@ ends that wait on all locks that T held. Use it only if all their former holders
 				return err
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				breakLock := c.BreakLock
-				if force {
-					breakLock = c.ForceBreakLock
-				}
-				if err := breakLock(ctx, args[0], sdk.Token(t), reason); err != nil {
+				stopping, err := c.BreakLockWithResult(ctx, args[0], sdk.Token(t), sdk.Intervention{Reason: reason, Force: force})
+				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done("broke lock "+args[0]+", token "+token, map[string]any{"name": args[0], "token": t})
+				return a.StdoutPrinter().Intervention(report.Intervention{
+					Text: "broke lock " + args[0] + ", token " + token, Fields: map[string]any{"name": args[0], "token": t},
+					Stopping: stopping, Outcome: "it passes on",
+					ForceCommand: a.ForceCommand(reason, "conch locks break %s --token=%s", args[0], token),
+				})
 			})
 		}),
 	}
 	c.Flags().StringVar(&token, "token", "", "the holder's fencing token `T`")
 	c.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the holder and the audit log (at most 256 bytes)")
-	c.Flags().BoolVar(&force, "force", false, "also end the wait that follows a restore or recovery")
+	app.AddForceFlag(c, &force, "CONCH_BREAK_FORCE")
 	app.SetEnvVarName(c.Flags(), "token", "CONCH_BREAK_TOKEN")
-	app.SetEnvVarName(c.Flags(), "force", "CONCH_BREAK_FORCE")
 	return c
 }
 

@@ -1,9 +1,12 @@
 package locking
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -27,7 +31,8 @@ conch locks renew HANDLE. You can renew or release the lock from any machine.
 
 If the lock expires or is broken, conch does not stop the commands that you run under it. Choose a
 --ttl above the longest time between two renewals, and send the fencing token to the protected
-resource before the first read, and with every write.
+resource before the first read, and with every write. A broken lock passes on when it is released, or
+when its TTL has passed.
 
 The exit code is 75 if the lock was not acquired. If conch is killed while it waits, its request
 leaves the queue within 10s.`,
@@ -94,9 +99,12 @@ protected work, because another client may hold the lock.`,
 func locksRelease() *cobra.Command {
 	return &cobra.Command{
 		Use: "release HANDLE", Short: "Release a lock from conch locks acquire",
-		Long: `Releases the lock that HANDLE holds. The command also succeeds if the lock has expired, or was already
-released or broken. An old HANDLE never releases a later holder's lock. To release a lock without its
-handle, use conch locks break.`,
+		Long: `Releases the lock that HANDLE holds. Repeating a successful release succeeds too. An old HANDLE never
+releases a later holder's lock. To release a lock without its handle, use conch locks break --force.
+
+The exit code is 70 if the lock expired or was broken before its release, so that the protected work may
+have run without it. The command still tells the cluster that the work has stopped, which lets a broken
+lock pass on. The exit code is also 70 if the lock's history does not show how the lock ended.`,
 		Example: `  conch locks release "$HANDLE"`,
 		Args:    handleArgs,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
@@ -106,16 +114,39 @@ handle, use conch locks break.`,
 					return err
 				}
 				text := fmt.Sprintf("released lock %s, token %d", h.Name(), h.Token())
+				var loss error
 				if !wasHeld {
 					text = fmt.Sprintf("lock %s is no longer held with token %d", h.Name(), h.Token())
-					a.Notify(
-						"the cell %s at %s holds no lock for this handle: if the lock was acquired in another cluster, check --endpoints",
-						app.Quote(h.Cell()), strings.Join(a.Global.Endpoints, ","))
+					loss = checkWasReleased(ctx, a, c, h)
 				}
-				return a.StdoutPrinter().Done(text, map[string]any{"name": h.Name(), "token": h.Token(), "was_held": wasHeld})
+				err = a.StdoutPrinter().Done(text, map[string]any{"name": h.Name(), "token": h.Token(), "was_held": wasHeld})
+				return cmp.Or(loss, err)
 			})
 		}),
 	}
+}
+
+// checkWasReleased returns an error with exit code 70, unless the lock's history shows that the handle's lock was released.
+func checkWasReleased(ctx context.Context, a *app.App, c *sdk.Client, h sdk.Handle) error {
+	isOwn := func(t sdk.Tenure) bool { return t.Token == h.Token() }
+	history, err := c.LockHistory(ctx, h.Name(), 0)
+	if history.More && !slices.ContainsFunc(history.Tenures, isOwn) {
+		history, err = c.LockHistory(ctx, h.Name(), math.MaxInt)
+	}
+	switch i := slices.IndexFunc(history.Tenures, isOwn); {
+	case errors.Is(err, sdk.ErrPermissionDenied):
+		return app.ExitWith(run.ExitLost, fmt.Errorf("cannot tell whether lock %s was lost before its release: %w", h.Name(), err))
+	case err != nil && !errors.Is(err, sdk.ErrLockNotFound):
+		return err
+	case i < 0:
+		return app.ExitWith(run.ExitLost, fmt.Errorf(
+			"the cell %s at %s has no record of this handle's lock: if the lock was acquired in another cluster, check --endpoints",
+			app.Quote(h.Cell()), strings.Join(a.Global.Endpoints, ",")))
+	case history.Tenures[i].Ended != sdk.ReasonReleased:
+		return app.ExitWith(run.ExitLost, fmt.Errorf("lost lock %s before its release (%s), so another holder may have worked at the "+
+			"same time: see %s", h.Name(), history.Tenures[i].Ended, shellcmd.Format("conch locks history %s", h.Name())))
+	}
+	return nil
 }
 
 // handleArgs accepts a handle. The handle's token may follow, because a shell splits the unquoted output of conch locks acquire.

@@ -27,12 +27,11 @@ const commandTerminationHelp = `Signals are forwarded to CMD's process group. In
 Ctrl-C, prompts and pagers work as usual. If the lock is lost, CMD and all its child processes get
 SIGTERM immediately, and SIGKILL after --kill-after.
 
-When a holder loses the lock, the cluster waits for the lock delay (--lock-delay) before granting the
-lock again, so that CMD has time to stop. A crashed holder is replaced after --ttl plus the lock
-delay. If --lock-delay is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD
-is gone 0.5s before the lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time
-to clean up. Without a lock delay, CMD may briefly overlap with the next holder's command if an
-operator breaks the lock.
+After a loss, conch confirms the stop to the cluster as soon as all processes are gone, and the next
+holder starts. Without that confirmation, the cluster waits for the rest of --ttl and then for the lock
+delay (--lock-delay), so a crashed holder is replaced after --ttl plus the lock delay. If --lock-delay
+is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD is gone 0.5s before the
+lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up.
 
 Two holders can also run at once in other cases, for example if the holder's machine was paused. Only
 the fencing token then protects the resource. For the list, see "When two holders can overlap" in
@@ -95,7 +94,7 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")
 	f.Var(&r.LockDelay, "lock-delay",
-		"how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
+		"how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s)")
 }
 
 // normalizeFence reads the value of --fence. It leaves the error to check, because the flag parser would quote the value, which may be

@@ -1,0 +1,28 @@
+package app
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/internal/shellcmd"
+)
+
+// ForceHelp is the help paragraph about --force, for the commands that take a lock or a leadership away from its holder.
+const ForceHelp = `--force skips the wait for the holder, also if an earlier command has started that wait. Only the lock
+delay of the holder's request remains. Use --force only if the holder is down: a holder that is merely
+cut off keeps working, and only resources that check the fencing token are then protected.`
+
+// AddForceFlag registers --force. variable is the flag's environment variable, which differs by command, so that a setting for one
+// command never forces another.
+func AddForceFlag(c *cobra.Command, force *bool, variable string) {
+	c.Flags().BoolVar(force, "force", false, "do not wait for the holder to stop; use it only if the holder is down")
+	SetEnvVarName(c.Flags(), "force", variable)
+}
+
+// ForceCommand returns the command line of a template for [shellcmd.Format], with --force, the reason and the selected cell.
+func (a *App) ForceCommand(reason, template string, values ...string) string {
+	template, values = template+" --force --reason=%s", append(values, reason)
+	if a.Global.Cell != DefaultCell {
+		template, values = template+" --cell=%s", append(values, a.Global.Cell)
+	}
+	return shellcmd.Format(template, values...)
+}

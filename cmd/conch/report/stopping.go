@@ -1,0 +1,92 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// This file describes former holders and leaders that keep their place until they have stopped.
+
+// stoppingName returns the host of a stopping holder, or its session if the host is unknown.
+func stoppingName(s sdk.StoppingHolder) string {
+	return Escape(cmp.Or(s.Labels["host"], "session "+s.Session.String()))
+}
+
+// whenStopped returns a clause that says when a stopping holder's place is freed.
+func whenStopped(s sdk.StoppingHolder) string {
+	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s ago)",
+		stoppingName(s), formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis))
+}
+
+// describeStopping returns a sentence about a stopping holder.
+func describeStopping(s sdk.StoppingHolder) string {
+	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s ago)",
+		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis))
+}
+
+// WaitsFor returns a sentence that names a lock or election, and the stopping holder that blocks it.
+func WaitsFor(name string, s sdk.StoppingHolder) string {
+	return Escape(name) + " waits for its former holder: " + describeStopping(s)
+}
+
+// LongestStopping returns the holder that keeps its place longest. The list must not be empty.
+func LongestStopping(list []sdk.StoppingHolder) sdk.StoppingHolder {
+	return slices.MaxFunc(list, func(a, b sdk.StoppingHolder) int { return cmp.Compare(a.RemainingMillis, b.RemainingMillis) })
+}
+
+// summarizeStopping describes stopping holders in a table cell. The list must not be empty.
+func summarizeStopping(list ...sdk.StoppingHolder) string {
+	longest := LongestStopping(list)
+	who := truncate(stoppingName(longest), maxLabelColumnWidth)
+	if len(list) > 1 {
+		who += fmt.Sprintf(" and %d more", len(list)-1)
+	}
+	return who + " stopping for up to " + formatMillis(longest.RemainingMillis)
+}
+
+// addStopping adds a section about stopping holders, unless there are none.
+func (t *textReport) addStopping(list ...sdk.StoppingHolder) {
+	var rows [][]string
+	for _, s := range list {
+		rows = append(rows, []string{
+			s.Session.String(), s.Token.String(), "in " + formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis) + " ago",
+			formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
+		})
+	}
+	if len(rows) > 0 {
+		t.addSection("stopping", []string{"SESSION", "TOKEN", "PASSES ON", "LAST HEARD", "PERMITS", "IDENTITY", "LABELS"}, rows)
+	}
+}
+
+// Intervention is the result of a command that has taken a lock or a leadership away from its holder.
+type Intervention struct {
+	Text   string         // says what the command has done
+	Fields map[string]any // the same for JSON
+	// Stopping is the former holder if it keeps its place, and otherwise nil.
+	Stopping *sdk.StoppingHolder
+	// Outcome says what happens once the holder has stopped, such as "it passes on".
+	Outcome string
+	// ForceCommand is the shell command that skips the wait for the holder.
+	ForceCommand string
+}
+
+// Intervention confirms an intervention, and says how long the former holder keeps its place.
+func (p *Printer) Intervention(i Intervention) error {
+	s := i.Stopping
+	if s == nil {
+		return p.Done(i.Text, i.Fields)
+	}
+	if p.JSON {
+		i.Fields["stopping"] = s
+		return p.WriteJSON(i.Fields)
+	}
+	lines := []string{Escape(i.Text), Escape(i.Outcome) + " " + whenStopped(*s)}
+	if s.DeadlineMillis > 0 {
+		lines = append(lines, fmt.Sprintf("if %s is down: %s", stoppingName(*s), i.ForceCommand))
+	}
+	return p.Line("%s", strings.Join(lines, "\n"))
+}
