@@ -8,10 +8,11 @@ import (
 )
 
 func TestErrorNamesStoppingHolder(t *testing.T) {
-	err := errorFromWire("lock", "job", &api.Error{Code: api.Code_HELD, Message: "unavailable", Definite: true, Stopping: &api.StoppingHolder{
+	stopping := &api.StoppingHolder{
 		Name: "job", Session: 3, Token: 7, Labels: map[string]string{"host": "host-a"},
 		RemainingMs: 291_200, DeadlineMs: 285_700, LastHeardMs: 13_400,
-	}})
+	}
+	err := errorFromWire("lock", "job", &api.Error{Code: api.Code_HELD, Message: "unavailable", Definite: true, Stopping: stopping})
 	want := `lock "job": unavailable; host-a is stopping, and keeps its place until it confirms its stop, or for 4m52s (last heard 13s ago)`
 	if got := err.Error(); got != want {
 		t.Errorf("the message is %q, want %q", got, want)

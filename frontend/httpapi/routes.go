@@ -148,7 +148,9 @@ func leadershipHoldSpec(parts []proto.Message, hasLockDelay bool) holdSpec {
 	}}
 	if !hasLockDelay {
 		spec.addDefaultLockDelay(q.GetAtMostMs(), &q.LockDelayMs, func(session, token uint64, name string) proto.Message {
-			return &api.ResignRequest{Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true}
+			return &api.ResignRequest{
+				Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true,
+			}
 		})
 	}
 	return spec
@@ -165,7 +167,9 @@ func lockHoldSpec(parts []proto.Message, hasLockDelay bool) holdSpec {
 	}}
 	if !hasLockDelay {
 		spec.addDefaultLockDelay(q.GetAtMostMs(), &q.LockDelayMs, func(session, token uint64, name string) proto.Message {
-			return &api.ReleaseRequest{Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true}
+			return &api.ReleaseRequest{
+				Cell: q.GetCell(), Session: session, Sequence: claimSequence + 1, Name: name, Token: token, Ended: true,
+			}
 		})
 	}
 	return spec

@@ -1,6 +1,8 @@
 package app
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -18,11 +20,12 @@ func AddForceFlag(c *cobra.Command, force *bool, variable string) {
 	SetEnvVarName(c.Flags(), "force", variable)
 }
 
-// ForceCommand returns the command line of a template for [shellcmd.Format], with --force, the reason and the selected cell.
-func (a *App) ForceCommand(reason, template string, values ...string) string {
-	template, values = template+" --force --reason=%s", append(values, reason)
-	if a.Global.Cell != DefaultCell {
-		template, values = template+" --cell=%s", append(values, a.Global.Cell)
+// InSelectedCell adds --cell to a suggested conch command, unless the default cell is selected. A token or session ID may exist in
+// another cell too.
+func InSelectedCell(a *App, command string) string {
+	if a.Global.Cell == DefaultCell {
+		return command
 	}
-	return shellcmd.Format(template, values...)
+	program, args, _ := strings.Cut(command, " ")
+	return program + " --cell " + shellcmd.Quote(a.Global.Cell) + " " + args
 }

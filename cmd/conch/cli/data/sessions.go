@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -69,7 +70,7 @@ confirms its stop, or when the rest of its TTL and its lock delay have passed.
 				return a.StdoutPrinter().Intervention(report.Intervention{
 					Text: "ended session " + args[0], Fields: map[string]any{"id": id},
 					Stopping: stopping, Outcome: "what it held passes on",
-					ForceCommand: a.ForceCommand(reason, "conch sessions end %s", args[0]),
+					ForceCommand: app.InSelectedCell(a, shellcmd.Format("conch sessions end %s --force --reason=%s", args[0], reason)),
 				})
 			})
 		}),

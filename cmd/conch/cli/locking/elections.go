@@ -172,7 +172,8 @@ func (f *leaderAction) enclosingSession(token sdk.Token) sdk.SessionID {
 
 // forceCommand returns the command that ends the wait for the leader with the given token.
 func (f *leaderAction) forceCommand(token sdk.Token) string {
-	return f.a.ForceCommand(f.reason, "conch elections resign %s --token=%s", f.name, token.String())
+	return app.InSelectedCell(f.a,
+		shellcmd.Format("conch elections resign %s --token=%s --force --reason=%s", f.name, token.String(), f.reason))
 }
 
 func electionsProclaim() *cobra.Command {
@@ -244,7 +245,8 @@ this command with that leader's fencing token as --token to cancel the rest of t
 					return err
 				}
 				return a.StdoutPrinter().Intervention(report.Intervention{
-					Text: fmt.Sprintf("ended the leadership of %s, token %d", f.name, t), Fields: map[string]any{"name": f.name, "token": t},
+					Text:     fmt.Sprintf("ended the leadership of %s, token %d", f.name, t),
+					Fields:   map[string]any{"name": f.name, "token": t},
 					Stopping: stopping, Outcome: "it passes on", ForceCommand: f.forceCommand(t),
 				})
 			})

@@ -85,7 +85,8 @@ last holder's token. conch locks show NAME prints that token.`,
 				return a.StdoutPrinter().Intervention(report.Intervention{
 					Text: "broke lock " + args[0] + ", token " + token, Fields: map[string]any{"name": args[0], "token": t},
 					Stopping: stopping, Outcome: "it passes on",
-					ForceCommand: a.ForceCommand(reason, "conch locks break %s --token=%s", args[0], token),
+					ForceCommand: app.InSelectedCell(a,
+						shellcmd.Format("conch locks break %s --token=%s --force --reason=%s", args[0], token, reason)),
 				})
 			})
 		}),
