@@ -3928,6 +3928,18 @@ function resolveZoneName(timeZone) {
   }
 }
 
+/**
+ * Returns the name of this machine's zone, unless Date has other offsets. Intl reads TZ=PST as Los Angeles, but the clock shows UTC.
+ */
+function machineZoneName() {
+  const timeZone = resolveZoneName();
+  const format = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  const agrees = [Date.now(), Date.now() + maxEveryMs / 2].every(
+    (t) => (parseOffsetMinutes(format.format(t).split("GMT")[1]) ?? 0) === -new Date(t).getTimezoneOffset(),
+  );
+  return agrees ? timeZone : undefined;
+}
+
 /** Returns the name of the time zone that conch once --cron would use on this machine. @param {string} name */
 function defaultCronZone(name) {
   if (process.env.CRON_TZ) return process.env.CRON_TZ;
@@ -3963,7 +3975,7 @@ function periodFields(name, { everyMs = NaN, at = "00:00", timeZone }) {
   const hasOffset = typeof offsetMinutes === "number";
   if (everyMs <= hourMs && (hasOffset || !timeZone)) return { everyMs, atMs, tz: "UTC" }; // such periods ignore the time zone
   if (hasOffset) return { everyMs, ...offsetFields(atMs, offsetMinutes) };
-  const tz = resolveZoneName(timeZone) ?? timeZone;
+  const tz = timeZone ? (resolveZoneName(timeZone) ?? timeZone) : machineZoneName();
   return tz ? { everyMs, atMs, tz } : { everyMs, ...offsetFields(atMs, -new Date().getTimezoneOffset()) };
 }
 

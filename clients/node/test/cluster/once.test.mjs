@@ -158,7 +158,7 @@ test("a period of an hour ignores the offset", async () => {
 test("the default zone is that of the machine, even without a name", async (t) => {
   const { TZ } = process.env;
   t.after(() => (TZ === undefined ? delete process.env.TZ : (process.env.TZ = TZ)));
-  for (const zone of ["Asia/Kathmandu", "JST-9", "IST-5:30", "GMT+3"]) {
+  for (const zone of ["Asia/Kathmandu", "JST-9", "IST-5:30", "GMT+3", "PST", "IST"]) {
     process.env.TZ = zone;
     const { run } = await conch.once(`node/machine-${zone}`, { everyMs: weekMs, at: "02:30" }, () => {});
     assert.equal(localTime(run.begin, -new Date().getTimezoneOffset()), "1 02:30", zone);
