@@ -4799,8 +4799,8 @@ def _machine_zone_name(for_cron: bool) -> Optional[str]:
     if source in ("", "UTC0"):
         return "UTC"
     if not source.startswith("/"):
-        may_be_rule = re.match(r"[^/]*\d", source)  # such as IST-5:30; but EST5EDT is also a name, and cron has no other choice
-        return None if may_be_rule and not for_cron else _without_directory(source)
+        is_name = for_cron or Path(_ZONE_DIRECTORY, source).is_file()  # unlike IST-5:30 or PST; cron has no other choice
+        return _without_directory(source) if is_name else None
     names = [_without_directory(path.partition("zoneinfo/")[2]) for path in (source, os.path.realpath(source))]
     with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
         name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
@@ -4823,6 +4823,8 @@ def _without_directory(name: str) -> str:
 _HOUR = 3_600_000  # milliseconds
 _MAX_EVERY = 366 * 24 * _HOUR
 _MAX_ATTEMPTS = 1 << 30  # as the cluster allows
+_WEEK = 7 * 24 * _HOUR  # an offset from UTC lasts at least this long
+_OFFSETS_RANGE = 106 * _WEEK  # before and after a call: two of the longest periods
 
 
 def _plan_fields(
@@ -4845,7 +4847,7 @@ def _plan_fields(
     if zone is not None:
         zone_name = _zone_name(name, zone)
         fields.update(_offset_fields(name, fields, zone) if isinstance(zone, tzinfo) and not zone_name else {"tz": zone_name})
-    elif cron is None and fields["everyMs"] <= _HOUR:  # such periods ignore the time zone
+    if cron is None and fields["everyMs"] <= _HOUR and not isinstance(zone, str):  # such periods ignore the time zone
         fields["tz"] = "UTC"
     if grace is not None:
         if not 1 <= _seconds(grace) <= _MAX_EVERY / 1000:
@@ -4868,6 +4870,40 @@ def _period_fields(name: str, every: _Duration, at: str) -> Dict[str, Any]:
     return {"everyMs": round(seconds * 1000), "atMs": int(found[1]) * _HOUR + int(found[2]) * 60_000}
 
 
+def _zone_rule_fields(name: str, every: Optional[_Duration], at: str, zone: _Zone) -> Dict[str, Any]:
+    """Return the fields that describe a period's zone by its offsets around the present, or none if the job needs no such fields.
+
+    The offsets are exact even if the zone has no name, or a name that means something else to the cluster.
+    """
+    if every is None or isinstance(zone, str):
+        return {}
+    fields = _period_fields(name, every, at)
+    if fields["everyMs"] <= _HOUR:
+        return {}
+    start = _wall_clock() // 1000 * 1000 - _OFFSETS_RANGE
+    offset = _offset_millis(start, zone)
+    numbers = [offset]
+    for after in range(start + _WEEK, start + 2 * _OFFSETS_RANGE + 1, _WEEK):
+        if _offset_millis(after, zone) != offset:
+            change = _find_offset_change(after - _WEEK, after, zone)
+            offset = _offset_millis(after, zone)
+            numbers += [change, offset]
+    return {**fields, "tz": "offsets:" + ",".join(str(millis // 1000) for millis in numbers)}
+
+
+def _offset_millis(t: int, zone: Optional[tzinfo]) -> int:
+    return (_datetime(t).astimezone(zone).utcoffset() or timedelta()) // timedelta(milliseconds=1)
+
+
+def _find_offset_change(before: int, after: int, zone: Optional[tzinfo]) -> int:
+    """Return the first time at which the offset differs from the offset at before."""
+    offset = _offset_millis(before, zone)
+    while after - before > 1:
+        middle = (before + after) // 2
+        before, after = (middle, after) if _offset_millis(middle, zone) == offset else (before, middle)
+    return after
+
+
 def _machine_zone_fields(name: str, schedule: Mapping[str, Any]) -> Dict[str, Any]:
     """Return the fields for this machine's time zone. It reads files, so it runs on a worker thread."""
     zone_name = ("cron" in schedule and os.environ.get("CRON_TZ")) or _machine_zone_name("cron" in schedule)
@@ -4884,8 +4920,7 @@ def _offset_fields(name: str, schedule: Mapping[str, Any], zone: Optional[tzinfo
         raise _invalid(name, f"{subject} has no name, which cron needs: pass a name, such as zone='Europe/Rome'")
     if schedule["everyMs"] <= _HOUR:
         return {"tz": "UTC"}
-    offset = _datetime(_wall_clock()).astimezone(zone).utcoffset() or timedelta()
-    hours, rest = divmod(offset // timedelta(milliseconds=1), _HOUR)
+    hours, rest = divmod(_offset_millis(_wall_clock(), zone), _HOUR)
     at = schedule["atMs"] - rest
     if at < 0:
         hours, at = hours + 1, at + _HOUR
@@ -4957,10 +4992,11 @@ class _NothingToRun(Exception):
 class _JobCall:
     """One call of once: it acquires the job's lock, and carries out the plans of the cluster."""
 
-    def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
+    def __init__(self, claim: _Claim, fields: Mapping[str, Any], zone_rules: Mapping[str, Any], retry: bool, blocking: bool) -> None:
         self._claim, self._name, self._blocking = claim, claim.name, blocking
         self._runtime = claim._lock.runtimes.current
         self._fields = {**fields, "name": claim.name, "retry": bool(retry)}
+        self._zone_rules = zone_rules  # override the fields, unless a node has rejected them
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
         self._failure: Optional[BaseException] = None  # of this call's last attempt
@@ -5067,7 +5103,14 @@ class _JobCall:
     def _request_plan(self, fields: Mapping[str, Any], began: float) -> _Plan:
         labels = {**_labels(), **self._claim._lock.options.fields["labels"]}
         fields = {**fields, "host": labels.get("host", ""), "user": labels.get("user", "")}
-        return self._runtime.transport.call("PlanRun", lambda: {**fields, "calledUnixMs": _wall_clock()}, began, _OPENING)
+        transport = self._runtime.transport
+        try:
+            return transport.call("PlanRun", lambda: {**fields, **self._zone_rules, "calledUnixMs": _wall_clock()}, began, _OPENING)
+        except ConchError as e:
+            if not self._zone_rules or e.code != "INVALID_ARGUMENT":
+                raise
+        self._zone_rules = {}  # the nodes of the previous release accept only a zone's name
+        return self._request_plan(fields, began)
 
 
 # ---- _watch.py ----
@@ -5464,7 +5507,8 @@ class _BaseClient(Generic[_C]):
         fields = _plan_fields(name, cron, every, at, zone, grace, attempts)
         # By the label once, conch once tells other calls of a job from ordinary waiters.
         labelled = _with_defaults(labels or {}, {"once": "cron" if cron else f"{fields['everyMs'] / 1000:.12g}s"})
-        return _JobCall(self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most), fields, retry, blocking)
+        lock = self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most)
+        return _JobCall(lock, fields, _zone_rule_fields(name, every, at, zone), retry, blocking)
 
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)

@@ -132,13 +132,12 @@ def test_invalid_options_do_not_use_up_the_period(name):
 
 
 def test_the_default_time_zone_is_that_of_the_machine(name, monkeypatch, tmp_path):
-    def default(for_cron=True):
-        return _schedule._machine_zone_fields(name, {"cron": YEARLY} if for_cron else {})["tz"]
+    def default():
+        return _schedule._machine_zone_fields(name, {"cron": YEARLY})["tz"]
 
     monkeypatch.setenv("CRON_TZ", "Asia/Tokyo")
     monkeypatch.setenv("TZ", ":Europe/Rome")
     assert conch.once(name, lambda *_: None, cron=YEARLY) and first_run(name)["tz"] == "Asia/Tokyo"
-    assert default(for_cron=False) == "Europe/Rome"
     monkeypatch.delenv("CRON_TZ")
     monkeypatch.delenv("TZ")
     local, named, zones = tmp_path / "localtime", tmp_path / "timezone", tmp_path / "zoneinfo"
@@ -147,6 +146,10 @@ def test_the_default_time_zone_is_that_of_the_machine(name, monkeypatch, tmp_pat
     monkeypatch.setattr(time, "timezone", -3600)
     zones.mkdir()
     (zones / "Poland").write_text("data of Poland")
+    for variable, zone_name in (":Poland", "Poland"), ("PST", None):
+        monkeypatch.setenv("TZ", variable)
+        assert _zone_name._machine_zone_name(for_cron=False) == zone_name
+    monkeypatch.delenv("TZ")
     local.symlink_to(zones / "Poland")
     assert default() == "Poland"
     local.unlink()

@@ -4,10 +4,11 @@ import asyncio
 import json
 import os
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta, timezone, tzinfo
+from datetime import datetime, timedelta, timezone, tzinfo
 
 import conch
 import pytest
+from conch import _client
 from support import TIMEOUT, break_lock, cli, free, python, raises
 
 YEAR = 366 * 86400
@@ -143,8 +144,27 @@ def test_a_period_of_an_hour_ignores_the_offset(name):
     assert conch.once(name, lambda *_: None, every=3600, zone=Unnamed()).run.begin.minute == 0
 
 
-@pytest.mark.parametrize("variable", ["IST-5:30", "CET-1CEST,M3.5.0,M10.5.0/3", "<+0545>-5:45"])
+@pytest.mark.parametrize("variable", ["IST-5:30", "CET-1CEST,M3.5.0,M10.5.0/3", "<+0545>-5:45", "PST"])
 def test_a_machine_whose_zone_has_no_name_uses_its_offset(name, monkeypatch, variable):
     monkeypatch.setenv("TZ", variable)
-    begin = f"conch.once({name!r}, lambda *_: None, every=86400, at='02:30', ttl=600).run.begin"
-    assert python(f"import conch, datetime; print({begin}.astimezone(datetime.datetime.now().astimezone().tzinfo).time())") == "02:30:00\n"
+    begin = f"conch.once({name!r}, lambda *_: None, every=86400, at='12:30', ttl=600).run.begin"
+    assert python(f"import conch; print({begin}.astimezone().time())") == "12:30:00\n"
+
+
+def test_a_period_ends_at_the_local_time_after_the_offset_has_changed(name):
+    change = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
+
+    class Changing(Unnamed):
+        def fromutc(self, t):
+            utc = t.replace(tzinfo=timezone.utc)
+            return utc.astimezone(timezone(timedelta(hours=-4 if utc < change else -5)))
+
+    at = f"{(change - timedelta(hours=12)).astimezone(Changing()):%H:%M}"
+    run = conch.once(name, lambda *_: None, every=86400, at=at, zone=Changing()).run
+    assert run.end - run.begin == timedelta(hours=25)
+
+
+def test_a_node_that_rejects_offsets_gets_the_current_offset(name, monkeypatch):
+    monkeypatch.setattr(_client, "_zone_rule_fields", lambda *_: {"tz": "unknown to the node"})
+    run = conch.once(name, lambda *_: None, every=86400, at="02:30", zone=Unnamed()).run
+    assert f"{run.begin.astimezone(Unnamed()):%H:%M}" == "02:30"

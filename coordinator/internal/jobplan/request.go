@@ -42,7 +42,7 @@ func checkRequest(q *api.PlanRunRequest) error {
 
 // decodeSchedule validates and returns the schedule of a request.
 func decodeSchedule(q *api.PlanRunRequest) (s jobrecord.Schedule, err error) {
-	zone, err := jobrecord.LoadZone(cmp.Or(q.GetTz(), "UTC"))
+	zone, err := decodeZone(cmp.Or(q.GetTz(), "UTC"))
 	if err != nil {
 		return s, fmt.Errorf("tz: %w", err)
 	}

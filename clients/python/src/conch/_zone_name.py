@@ -40,8 +40,8 @@ def _machine_zone_name(for_cron: bool) -> Optional[str]:
     if source in ("", "UTC0"):
         return "UTC"
     if not source.startswith("/"):
-        may_be_rule = re.match(r"[^/]*\d", source)  # such as IST-5:30; but EST5EDT is also a name, and cron has no other choice
-        return None if may_be_rule and not for_cron else _without_directory(source)
+        is_name = for_cron or Path(_ZONE_DIRECTORY, source).is_file()  # unlike IST-5:30 or PST; cron has no other choice
+        return _without_directory(source) if is_name else None
     names = [_without_directory(path.partition("zoneinfo/")[2]) for path in (source, os.path.realpath(source))]
     with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
         name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
