@@ -727,7 +727,7 @@ class Route {
 
 const maxCached = 16; // contexts, and files
 const settledMs = 2_000; // a younger file may change again without a change of its timestamps
-const secretPattern = /^[\s"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
+const secretPattern = /^[\s"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
 
 /** @type {Map<string, { version: string, text: string }>} */
 const cachedFiles = new Map();

@@ -1172,7 +1172,7 @@ def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dic
 
 _Endpoints = Union[str, Iterable[str], None]
 _MAX_TLS_CONTEXTS = 8
-_SECRET = re.compile(r"(?s)^[\s\"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # an access token, a JWT, or PEM text, also in base64
+_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
 
 _tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 

@@ -29,6 +29,7 @@ func TestNoClientShowsSecretGivenInPlaceOfItsFile(t *testing.T) {
 	mistakes := []struct{ variable, value string }{
 		{"CONCH_CREDENTIAL_FILE", "conch_" + secret},
 		{"CONCH_CREDENTIAL_FILE", ` "eyJ` + strings.Repeat(secret, 20) + `"`}, // too long for a file name
+		{"CONCH_CREDENTIAL_FILE", "Bearer conch_" + secret},
 		{"CONCH_KEY", key},
 		{"CONCH_TLS_KEY", "LS0tLS1CRUdJTiB" + secret},
 		{"CONCH_CERT", "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n" + key},

@@ -18,7 +18,7 @@ import javax.net.ssl.SSLContext;
 /** Where a client connects, and how it authenticates. Files are read again for each connection, so they can be renewed. */
 public final class ClientConfig {
   /** Matches an access token, a JWT or PEM text, also in base64, which must not appear in errors. */
-  private static final Pattern SECRET = Pattern.compile("(?s)^[\\s\"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)");
+  private static final Pattern SECRET = Pattern.compile("(?s)^[\\s\"']*(Bearer\\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)");
 
   final List<Endpoint> endpoints;
   final String cell;
