@@ -10629,24 +10629,26 @@ func (x *WatchResponse) GetStarted() bool {
 // the key once/NAME like Range, with the same permission, and changes nothing. A *call* is one
 // attempt to run the job, from its first request to DONE or PAUSED.
 type PlanRunRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                         // of the job and of its lock
-	Cron          string                 `protobuf:"bytes,3,opt,name=cron,proto3" json:"cron,omitempty"`                                         // the schedule as a cron expression, instead of every_ms and at_ms
-	EveryMs       uint64                 `protobuf:"varint,4,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`                   // length of a period, from 1 second to 366 days
-	AtMs          uint64                 `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                            // start of a period, as an offset from midnight
-	Tz            string                 `protobuf:"bytes,6,opt,name=tz,proto3" json:"tz,omitempty"`                                             // name of the schedule's time zone; empty means UTC
-	GraceMs       uint64                 `protobuf:"varint,7,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`                   // how late a run may start before it is reported; 0 means the default
-	Retry         bool                   `protobuf:"varint,8,opt,name=retry,proto3" json:"retry,omitempty"`                                      // repeat a failed run until its period ends
-	Attempts      uint32                 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`                                // implies retry, and limits the runs of all callers in one period; 0 means no limit
-	CalledUnixMs  uint64                 `protobuf:"varint,10,opt,name=called_unix_ms,json=calledUnixMs,proto3" json:"called_unix_ms,omitempty"` // the caller's clock at this request; 0 means the cell's clock
-	Token         uint64                 `protobuf:"varint,11,opt,name=token,proto3" json:"token,omitempty"`                                     // the caller's token for the job's lock; 0 if it does not hold the lock
-	Host          string                 `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`                                        // host and user are stored with the run
-	User          string                 `protobuf:"bytes,13,opt,name=user,proto3" json:"user,omitempty"`
-	State         string                 `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                              // the state from the call's previous response
-	Ended         bool                   `protobuf:"varint,15,opt,name=ended,proto3" json:"ended,omitempty"`                             // the run with `token` has ended: plan the record of its result
-	ExitCode      int32                  `protobuf:"zigzag32,16,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`     // with ended: 0 means success
-	DurationMs    uint64                 `protobuf:"varint,17,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // with ended
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cell    string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                       // of the job and of its lock
+	Cron    string                 `protobuf:"bytes,3,opt,name=cron,proto3" json:"cron,omitempty"`                       // the schedule as a cron expression, instead of every_ms and at_ms
+	EveryMs uint64                 `protobuf:"varint,4,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"` // length of a period, from 1 second to 366 days
+	AtMs    uint64                 `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`          // start of a period, as an offset from midnight
+	// The schedule's time zone; empty means UTC. It is a name, or "offsets:" and numbers separated by commas: the first offset in
+	// seconds east of UTC, and then the Unix time and the new offset of each change.
+	Tz            string `protobuf:"bytes,6,opt,name=tz,proto3" json:"tz,omitempty"`
+	GraceMs       uint64 `protobuf:"varint,7,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`                   // how late a run may start before it is reported; 0 means the default
+	Retry         bool   `protobuf:"varint,8,opt,name=retry,proto3" json:"retry,omitempty"`                                      // repeat a failed run until its period ends
+	Attempts      uint32 `protobuf:"varint,9,opt,name=attempts,proto3" json:"attempts,omitempty"`                                // implies retry, and limits the runs of all callers in one period; 0 means no limit
+	CalledUnixMs  uint64 `protobuf:"varint,10,opt,name=called_unix_ms,json=calledUnixMs,proto3" json:"called_unix_ms,omitempty"` // the caller's clock at this request; 0 means the cell's clock
+	Token         uint64 `protobuf:"varint,11,opt,name=token,proto3" json:"token,omitempty"`                                     // the caller's token for the job's lock; 0 if it does not hold the lock
+	Host          string `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`                                        // host and user are stored with the run
+	User          string `protobuf:"bytes,13,opt,name=user,proto3" json:"user,omitempty"`
+	State         string `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                              // the state from the call's previous response
+	Ended         bool   `protobuf:"varint,15,opt,name=ended,proto3" json:"ended,omitempty"`                             // the run with `token` has ended: plan the record of its result
+	ExitCode      int32  `protobuf:"zigzag32,16,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`     // with ended: 0 means success
+	DurationMs    uint64 `protobuf:"varint,17,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"` // with ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
