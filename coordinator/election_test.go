@@ -237,12 +237,6 @@ func TestElectionRequestsWithMissingOrOutOfRangeFieldsAreRejected(t *testing.T) 
 	})
 }
 
-func campaignWithDelay(session, sequence uint64, name string, delay time.Duration) *api.CampaignRequest {
-	q := campaignRequest(session, sequence, name, "")
-	q.LockDelayMs = uint64(delay.Milliseconds())
-	return q
-}
-
 // TestElectionResponsesWithLargeValuesArePagedOrTruncated checks that large values do not make a response exceed its size limit.
 func TestElectionResponsesWithLargeValuesArePagedOrTruncated(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {

@@ -263,7 +263,8 @@ func reportFrom(node, state string) []byte {
 	b = record.AppendUint(b, uint64(0)) // no certificate expires
 	b = record.AppendBool(b, state == "serving")
 	b = record.AppendString(b, state)
-	return record.AppendUint(b, uint64(time.Now().UnixMilli()))
+	b = record.AppendUint(b, uint64(time.Now().UnixMilli()))
+	return append(b, make([]byte, 6)...) // no figures for memory, disk and leadership
 }
 
 func (s *scriptRunner) clientNamed(name string) *scriptClient {

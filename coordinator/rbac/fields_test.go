@@ -36,8 +36,8 @@ func TestOptionalFieldsRoundTripAndCorruptOnesAreRejected(t *testing.T) {
 	}
 	for want, bad := range map[string][]byte{
 		"fields of change 1 of 7, behind": append(more, more...),
-		"fields of a *rights.Role":        {0, 3, 11, 1, 2},
-		"fields of a *rights.Grant":       {2, 3, 11, 1, 2},
+		"fields of a *rbac.Role":          {0, 3, 11, 1, 2},
+		"fields of a *rbac.Grant":         {2, 3, 11, 1, 2},
 		"fields of change 99 of 7":        {99, 3, 11, 1, 2},
 		"an empty block of fields":        {1, 0},
 		"field 13 is not known":           {1, 3, 13, 1, 2},

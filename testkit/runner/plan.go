@@ -24,7 +24,7 @@ var (
 var withoutRace = append([]string{
 	// These packages start no goroutines.
 	"internal/bounds", "internal/record", "sessions", "locks", "elections", "coordinator/rbac", "sdk/once", "internal/cron",
-	"internal/accesstoken", "internal/password", "internal/jobrecord", "internal/ordered",
+	"internal/accesstoken", "internal/jobrecord", "internal/ordered",
 	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
 	"coordinator/watch", "coordinator/placement", "raftnode/snapshot", "frontend/etcd/watching",
 	"frontend/redis/resp", "frontend/zookeeper/znode",
