@@ -728,7 +728,7 @@ class Route {
 
 const maxCached = 16; // contexts, and files
 const settledMs = 2_000; // a younger file may change again without a change of its timestamps
-const secretPattern = /^[\s"']*(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
+const secretPattern = /^[\s"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
 
 /** @type {Map<string, { version: string, text: string }>} */
 const cachedFiles = new Map();
@@ -4012,6 +4012,18 @@ function resolveZoneName(timeZone) {
   }
 }
 
+/**
+ * Returns the name of this machine's zone, unless Date has other offsets. Intl reads TZ=PST as Los Angeles, but the clock shows UTC.
+ */
+function machineZoneName() {
+  const timeZone = resolveZoneName();
+  const format = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  const agrees = [Date.now(), Date.now() + maxEveryMs / 2].every(
+    (t) => (parseOffsetMinutes(format.format(t).split("GMT")[1]) ?? 0) === -new Date(t).getTimezoneOffset(),
+  );
+  return agrees ? timeZone : undefined;
+}
+
 /** Returns the name of the time zone that conch once --cron would use on this machine. @param {string} name */
 function defaultCronZone(name) {
   if (process.env.CRON_TZ) return process.env.CRON_TZ;
@@ -4047,7 +4059,7 @@ function periodFields(name, { everyMs = NaN, at = "00:00", timeZone }) {
   const hasOffset = typeof offsetMinutes === "number";
   if (everyMs <= hourMs && (hasOffset || !timeZone)) return { everyMs, atMs, tz: "UTC" }; // such periods ignore the time zone
   if (hasOffset) return { everyMs, ...offsetFields(atMs, offsetMinutes) };
-  const tz = resolveZoneName(timeZone) ?? timeZone;
+  const tz = timeZone ? (resolveZoneName(timeZone) ?? timeZone) : machineZoneName();
   return tz ? { everyMs, atMs, tz } : { everyMs, ...offsetFields(atMs, -new Date().getTimezoneOffset()) };
 }
 
