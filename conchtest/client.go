@@ -40,7 +40,7 @@ func (c *Cluster) Dial(cfg sdk.Config) *sdk.Client {
 }
 
 // Disconnect cuts a client off from the cluster until reconnect is called. The client's sessions expire after about
-// their TTL, and the cluster then grants their locks to other clients.
+// their TTL, and the cluster grants their locks to other clients after the lock delay.
 func (c *Cluster) Disconnect(client *sdk.Client) (reconnect func()) {
 	c.t.Helper()
 	c.mu.Lock()

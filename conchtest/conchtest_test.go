@@ -136,7 +136,7 @@ func TestLocksSurviveFailoversCausedByLoseLeader(t *testing.T) {
 func TestDisconnectExpiresOnlySessionsWithShortTTL(t *testing.T) {
 	c := conchtest.New(t)
 	client := c.Client()
-	short, long := hold(t, client, "short", sdk.WithTTL(2*time.Second)), hold(t, client, "long")
+	short, long := hold(t, client, "short", sdk.WithTTL(2*time.Second), sdk.WithSessionLockDelay(0)), hold(t, client, "long")
 	reconnect := c.Disconnect(client)
 	next := hold(t, c.Client(), "short") // This returns once the cell has expired the session.
 	if short.Err() == nil {

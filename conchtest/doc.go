@@ -28,7 +28,7 @@
 //	the Raft leader fails              continues    Cluster.LoseLeader
 //
 // The cluster uses real time, so it does not work in a testing/synctest bubble. To speed up tests that wait for
-// expiry, use a short TTL, down to [sdk.MinTTL].
+// expiry, use a short TTL, down to [sdk.MinTTL], and a short lock delay ([sdk.WithSessionLockDelay]).
 //
 // This package links in the server, so import it only in tests.
 package conchtest

@@ -25,13 +25,14 @@ func (c *Cluster) Expire(session sdk.SessionID) {
 		defer n.clients.acceptMu.Unlock()
 		n.clients.conns.closeAll(false)
 	}
-	if _, err := c.doAsOperator(&api.EndSessionRequest{Session: uint64(session), Reason: "conchtest: Expire"}); err != nil {
+	// An expiry comes at the session's deadline, which Force moves to the present.
+	if _, err := c.doAsOperator(&api.EndSessionRequest{Session: uint64(session), Reason: "conchtest: Expire", Force: true}); err != nil {
 		c.t.Fatalf("conchtest: Expire: session %v: %v", session, err)
 	}
 }
 
 // Break takes a lock away from all its holders, like conch locks break. Each holder's lock reports [sdk.ErrBroken],
-// and its session survives.
+// and its session survives. The next holder starts once the holder has stopped: when its function returns, or it calls Unlock.
 func (c *Cluster) Break(lock string) {
 	c.t.Helper()
 	c.mu.Lock()

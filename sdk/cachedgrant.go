@@ -8,6 +8,7 @@ type cachedGrant struct {
 
 func (g *cachedGrant) handleEndedLocked(err error) {
 	g.session.claims.removeGrantLocked(g.cellGrant)
+	g.recordEndLocked(err, len(g.block.tenures) > 0)
 	g.block.handleGrantEndedLocked(err)
 }
 
@@ -36,7 +37,8 @@ func (g *localTenure) beginReleaseLocked(_ string, _ requestBuilder, r *pendingR
 }
 
 func (g *localTenure) releaseOnCloseLocked() *call {
-	if !g.block.markTenureStoppedLocked(&g.grant, false) { // Other readers still use the cached lock.
+	g.block.removeTenureLocked(&g.grant)
+	if len(g.block.tenures) > 0 { // Other readers still use the cached lock.
 		return nil
 	}
 	return g.block.releaseLocked(nil)
@@ -48,7 +50,7 @@ func (g *localTenure) stopCachingLocked() {
 	}
 }
 
-func (g *localTenure) markStoppedLocked() (othersRunning bool) {
-	isLost := g.checkLocked() != nil && g.release == nil
-	return isLost && !g.block.markTenureStoppedLocked(&g.grant, false)
+func (g *localTenure) confirmStopLocked() *pendingRelease {
+	g.block.removeTenureLocked(&g.grant)
+	return g.block.confirmIfStoppedLocked()
 }

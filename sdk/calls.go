@@ -72,6 +72,7 @@ type call struct {
 	acked          uint64        // the request tells the cell that all responses up to this sequence number have arrived
 	backlogElement *list.Element // position in sequenceTracker.backlog while the call waits for a sequence number
 	isCleanup      bool          // see Session.newCleanupLocked
+	isConfirmation bool          // the cleanup confirms a stop, and so outlives its session
 	// Close withdraws a claim with this call; thousands of such calls must not delay releases or the session's end
 	throttled bool
 

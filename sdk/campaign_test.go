@@ -23,8 +23,8 @@ func TestCampaignGetsRequestedLockDelay(t *testing.T) {
 				s := mustOpenSession(t, c)
 				setHookOnAllNodes(f, x.hook)
 				l := mustLead(t, s, "e", "", WithElectionDelay(asked))
-				if l.Delay() != asked {
-					t.Errorf("the leadership's lock delay is %v, want %v", l.Delay(), asked)
+				if want := DefaultLockDelay + asked; l.Delay() != want {
+					t.Errorf("the leadership's lock delay is %v, want %v", l.Delay(), want)
 				}
 				f.withLock(func() {
 					if f.claimCount(s.ID()) != 1 || f.applied["campaign"] != 1 {
@@ -34,8 +34,8 @@ func TestCampaignGetsRequestedLockDelay(t *testing.T) {
 				if err := l.Resign(t.Context()); err != nil {
 					t.Error(err)
 				}
-				if again := mustLead(t, s, "e", ""); again.Delay() != 0 {
-					t.Errorf("without WithElectionDelay, the leadership's lock delay is %v, want 0", again.Delay())
+				if again := mustLead(t, s, "e", ""); again.Delay() != DefaultLockDelay {
+					t.Errorf("without WithElectionDelay, the leadership's lock delay is %v, want %v", again.Delay(), DefaultLockDelay)
 				}
 			})
 		})

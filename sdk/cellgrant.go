@@ -20,6 +20,8 @@ type cellGrant struct {
 	contention       *contentionState // nil until the holder calls Contended
 	expiresAt        time.Duration    // end of AtMost on the client's clock, or never
 	pendingTransfers int              // number of Transfer calls in flight
+	isStopping       bool             // the grant was lost, and its work may still be running
+	confirmation     *pendingRelease  // the confirmation of the stop; nil until the work under a lost grant has stopped
 	nestedWaits      int              // number of claims that wait in the cell while their callers hold this lock
 }
 
@@ -64,9 +66,10 @@ func (g *cellGrant) endIfInvalidLocked() {
 	}
 }
 
-func (g *cellGrant) handleEndedLocked(error) {
+func (g *cellGrant) handleEndedLocked(err error) {
 	g.session.claims.heldCount--
 	g.session.claims.removeGrantLocked(g)
+	g.recordEndLocked(err, true)
 }
 
 // removeGrantLocked drops the claim of a grant that has ended.
@@ -76,7 +79,19 @@ func (cs *claimTable) removeGrantLocked(g *cellGrant) {
 }
 
 func (g *cellGrant) beginReleaseLocked(op string, build requestBuilder, r *pendingRelease) *call {
-	return g.session.newCleanupLocked(op, g.claim, build, func(_ *api.Response, err error) { r.finish(err) })
+	return g.newReleaseLocked(op, g.token, build, r.finish)
+}
+
+// newReleaseLocked returns the call that releases the grant. If the cell ends the session first, the grant keeps its place, so the
+// release is followed by a confirmation.
+func (g *cellGrant) newReleaseLocked(op string, token Token, build requestBuilder, finish func(error)) *call {
+	s := g.session
+	return s.newCleanupLocked(op, g.claim, build, func(_ *api.Response, err error) {
+		if err != nil && err == s.err && err != ErrSessionClosed {
+			s.confirmLocked(g.claim, token)
+		}
+		finish(err)
+	})
 }
 
 func (g *cellGrant) releaseOnCloseLocked() *call {
@@ -87,8 +102,6 @@ func (g *cellGrant) releaseOnCloseLocked() *call {
 }
 
 func (g *cellGrant) stopCachingLocked() {}
-
-func (g *cellGrant) markStoppedLocked() (othersRunning bool) { return false }
 
 // endWithServerErrorLocked ends the grant with the reason that the cell reported. CodeClaimCancelled means that ResignAs resigned on
 // the leader's behalf.
@@ -116,11 +129,8 @@ func (g *cellGrant) endAfterReconnectLocked(op string, why *api.Error) {
 
 // releaseRequest builds the release of a lock, or the resignation of a leader.
 func (g *cellGrant) releaseRequest(seq, acked uint64) *api.Request {
-	s := g.session
 	if g.term == 0 {
-		return s.releaseBuilder(g.Name(), g.token, false)(seq, acked)
+		return g.session.releaseBuilder(g.Name(), g.token)(seq, acked)
 	}
-	return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
-		Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: g.Name(), Token: uint64(g.token),
-	}}}
+	return g.session.resignBuilder(g.Name(), g.token)(seq, acked)
 }

@@ -109,7 +109,7 @@ func TestReconnectClosesExpiredSessionUnlessItsIDWasReused(t *testing.T) {
 				f.replaceCell()
 				owner = f.openOtherHolder("job")
 			})
-			wantError(t, "the lock after the outage", held.Err(), ErrSessionExpired)
+			wantError(t, "the lock after the outage", held.Unlock(t.Context()), ErrSessionExpired)
 			time.Sleep(3 * time.Second)
 			if same {
 				if holders, _ := f.queueSizes("job"); holders != 0 {

@@ -17,7 +17,7 @@ import (
 //     return, so that no lock changes hands while its function still runs. It also waits for the responses to the requests
 //     of steps 1 and 3, so that the cell does not treat those locks as lost.
 //
-// If CloseSession is never sent, for example because a function does not return, the session expires after its TTL.
+// If CloseSession is never sent, for example because a function does not return, the session expires after its TTL and lock delay.
 
 // closeGrace is how long Close waits for running functions, and for the cell to acknowledge the end of the client's sessions.
 const closeGrace = time.Second
@@ -26,7 +26,7 @@ const closeGrace = time.Second
 // fail with ErrClosed. Close waits for at most a second, and the client's goroutines have exited when it returns.
 //
 // Close cancels the contexts of running [Client.Do] and [Client.Lead] functions. If such a function returns within
-// that second, its lock or leadership is released. Otherwise its lock stays held until Config.SessionTTL expires.
+// that second, its lock or leadership is released. Otherwise its lock stays held for the session's TTL and lock delay.
 // Close may be called from inside such a function.
 //
 // If a session is just being opened with a lock request ([WithFirstLock]), Close first waits up to half a second more for the
@@ -45,12 +45,13 @@ func (c *Client) Close() error {
 	}
 	var closing []*Session
 	for _, ca := range c.calls.pending {
-		if ca.req.GetCloseSession() != nil && c.conns.current != nil {
+		if ca.req.GetCloseSession() != nil && c.conns.current != nil && !ca.owner.(*Session).awaitsStopLocked() {
 			closing = append(closing, ca.owner.(*Session))
 		}
 	}
 	c.mu.Unlock()
 
+	giveUp := time.After(closeGrace)
 	if !awaitClosed(closing, closeGrace/2) {
 		// On a slow connection, waiting for the responses to the cleanups would leave no time to close the sessions.
 		c.mu.Lock()
@@ -61,13 +62,14 @@ func (c *Client) Close() error {
 		c.mu.Unlock()
 		awaitClosed(closing, closeGrace/2)
 	}
+	c.sessions.awaitConfirmations(giveUp)
 
 	c.mu.Lock()
 	for _, s := range c.sessions.sortedLocked() { // These sessions were opened while Close was waiting.
 		s.markLostLocked(ErrSessionClosed)
 	}
 	for _, ca := range c.calls.sortedLocked() {
-		if ca.isCleanup && !ca.finished {
+		if ca.isCleanup && !ca.isConfirmation && !ca.finished {
 			c.log.Warn("release not acknowledged", "name", ca.name, "session", uint64(ca.owner.(*Session).id))
 		}
 		code := CodeUnavailable
@@ -141,6 +143,26 @@ func awaitClosed(sessions []*Session, timeout time.Duration) bool {
 	return true
 }
 
+// awaitConfirmations waits until the cell has responded to the pending confirmations of a stop, or giveUp is ready. It does not wait
+// without a connection.
+func (c *sessionTable) awaitConfirmations(giveUp <-chan time.Time) {
+	c.mu.Lock()
+	var pending []<-chan struct{}
+	for _, ca := range c.calls.pending {
+		if ca.isConfirmation && c.conns.current != nil {
+			pending = append(pending, ca.owner.(*Session).cleanupsDoneLocked())
+		}
+	}
+	c.mu.Unlock()
+	for _, done := range pending {
+		select {
+		case <-done:
+		case <-giveUp:
+			return
+		}
+	}
+}
+
 // beginCloseLocked starts an orderly close of the session, without waiting for the cell.
 func (s *Session) beginCloseLocked() {
 	if s.err != nil {
@@ -189,21 +211,28 @@ func (s *Session) closeInCellLocked(note string) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {
 				err = nil // An earlier attempt has closed the session, or the session has expired.
 			}
+			if s.stopTimer != nil {
+				s.stopTimer.Stop()
+			}
 			s.closeResult.finish(err)
+			for _, confirm := range s.afterClose {
+				confirm()
+			}
+			s.afterClose = nil
 		},
 	}
 	s.table.calls.enqueueLocked(s.closeCall)
 }
 
-// mustDelayCloseLocked reports whether CloseSession has to wait. Sending it now would hand over the lock of a running function, or
+// mustDelayCloseLocked reports whether CloseSession has to wait. Sending it now would hand over a lock whose work still runs, or
 // make the cell treat a lock as lost although its release is in flight.
 func (s *Session) mustDelayCloseLocked() bool {
-	return s.runningFunctions > 0 || (len(s.pendingCleanups) > 0 && !s.skipCleanupWait)
+	return s.runningFunctions > 0 || s.awaitsStopLocked() || (len(s.pendingCleanups) > 0 && !s.skipCleanupWait)
 }
 
 // continueCloseLocked sends a CloseSession request that was held back, unless it still has to wait.
 func (s *Session) continueCloseLocked() {
-	if s.closeCall != nil && !s.closeCall.finished {
+	if s.closeCall != nil && !s.closeCall.finished && s.closeCall.conn == nil {
 		s.table.calls.sendLocked(s.closeCall)
 	}
 }
@@ -245,6 +274,9 @@ func (g *grant) functionReturned() {
 	} else {
 		g = g.root
 		g.innerFunctions--
+	}
+	if g.hasStopped { // The holder of a lost lock may have stopped before the functions that re-entered it.
+		g.reportStoppedLocked()
 	}
 	if g.err != ErrSessionClosed || !g.functionDone || g.innerFunctions > 0 || s.closeCall == nil || s.closeCall.finished {
 		return

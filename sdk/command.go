@@ -41,6 +41,14 @@ func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, f
 	return ca
 }
 
+// cleanupsDoneLocked returns a channel that is closed when no cleanup is pending. At least one must be pending now.
+func (s *Session) cleanupsDoneLocked() <-chan struct{} {
+	if s.cleanupsDone == nil {
+		s.cleanupsDone = make(chan struct{})
+	}
+	return s.cleanupsDone
+}
+
 // runCommand runs a session's command exactly once, and waits for the response. If the response is lost, the command is resent
 // with the same sequence number. If ctx is done first, a command that was already sent is not withdrawn, and its outcome is
 // unknown.

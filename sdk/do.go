@@ -25,7 +25,8 @@ type openAttempt struct {
 }
 
 // Do acquires a lock, runs fn, and releases the lock. The context passed to fn is canceled when ctx is done or the
-// lock is lost, and context.Cause returns the reason. fn must then stop writing immediately.
+// lock is lost, and context.Cause returns the reason. fn must then stop writing and return. The next holder starts
+// when fn has returned, or after the lock's deadline and lock delay, which give fn at least 5 s by default.
 //
 // Do returns the error from acquiring the lock, or the error from fn. If the lock was lost while fn ran, the error
 // also wraps the reason for the loss, even if fn returned nil. In that case fn may have overlapped with another
@@ -58,7 +59,7 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 		}
 	}
 	// The release is deferred, so that it also runs if fn panics.
-	defer func() { lock.releaseAfterFunction(ctx, lock.Unlock, lock.EndDelay) }()
+	defer func() { lock.releaseAfterFunction(ctx, lock.Unlock) }()
 	err = runWhileHeld(ctx, lock.grant, func(ctx context.Context, token Token) error {
 		return fn(lock.annotateContext(context.WithValue(ctx, lockContextKey{}, lock)), token)
 	})
@@ -86,15 +87,12 @@ func runWhileHeld(ctx context.Context, g *grant, fn func(context.Context, Token)
 }
 
 // releaseAfterFunction releases the grant after the user's function, passed to Do or Lead, has returned, even if ctx is done. If
-// the grant was lost while that function ran, it ends the lock delay instead, so that the next holder need not wait.
-func (g *grant) releaseAfterFunction(ctx context.Context, release, endDelay func(context.Context) error) {
+// the grant was lost while that function ran, the release confirms the stop, so that the next holder need not wait.
+func (g *grant) releaseAfterFunction(ctx context.Context, release func(context.Context) error) {
 	defer g.functionReturned()
-	if g.Err() != nil {
-		release = endDelay
-	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlockTimeout)
 	defer cancel()
-	if err := release(ctx); err != nil && g.session.Err() == nil {
+	if err := release(ctx); err != nil && err != g.Err() && g.session.Err() == nil {
 		g.session.table.log.Warn("release not acknowledged", "name", g.Name(), "error", err)
 	}
 }

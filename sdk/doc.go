@@ -21,7 +21,7 @@
 //     locks when it expires.
 //   - A fencing token is a number that increases each time a lock is acquired.
 //   - A tenure is the time for which one holder has a lock, or one leader leads.
-//   - A lock delay keeps a lock unavailable after its holder has lost it, so that the holder has time to stop.
+//   - A lock delay is the time after its deadline that the holder of a lost lock has to stop. The default is 5.5 s.
 //   - A revision is a counter that increases with every change to locks, elections or keys.
 //   - A cell is one of the independent Raft groups of a cluster. Most clusters have only the cell "default". A
 //     client uses one cell, which this documentation calls "the cluster" unless the difference matters.
@@ -31,6 +31,10 @@
 // When a session expires, [Lock.Err], [Lock.Done] and [Lock.Context] report the loss of its locks before the
 // cluster grants them to another client. The client counts the TTL from sending a keep-alive, and the cluster
 // counts it from receiving that keep-alive. The client also gives up 10% of the TTL early.
+//
+// A holder that loses its lock keeps its place until it confirms its stop, or until its deadline and lock delay have passed. That
+// covers an expiry, an operator's intervention and a preemption, and gives the holder 5 s to stop by default. The client confirms
+// when the function of [Client.Do] or [Client.Lead] returns, and in [Lock.Unlock] and [Leadership.Resign].
 //
 // If [Session.Lock] returns a nil error, the lock is held. A session's request is retried if its response is lost,
 // and takes effect exactly once. A canceled call leaves no waiter in the queue. Locks are granted in request order;
@@ -42,10 +46,10 @@
 // of CPU can resume after another client has acquired the lock, and write before it checks its clock. No client
 // library can prevent that.
 //
-// A holder also learns only after a delay that an operator has broken its lock or ended its session. Until then, a
-// cached lock ([KeepFor]) can even start new tenures, with tokens lower than the next holder's.
+// The next holder also starts beside work that takes longer than the lock delay to stop, and after an operator has forced
+// the hand-over.
 //
-// Fencing tokens make both cases safe. Each holder gets a higher token than all earlier holders, and the protected
+// Fencing tokens make these cases safe. Each holder gets a higher token than all earlier holders, and the protected
 // resource must reject a token that is lower than the highest it has seen. A new holder sends its token before it
 // reads, and with every write. Package sdk/fence implements this rule for Go code and SQL databases.
 //
@@ -55,7 +59,8 @@
 //     watches, and any number of goroutines can share it.
 //  2. Open a session with [Client.NewSession]. The client keeps it alive until it is closed or lost.
 //  3. Acquire a lock with [Session.Lock] or [Session.TryLock], and send [Lock.Token] to the resource before the first
-//     read, and with every write. Stop working if [Lock.Done] is closed. Release the lock with [Lock.Unlock].
+//     read, and with every write. Stop working if [Lock.Done] is closed. Call [Lock.Unlock] once the work has stopped,
+//     also after a loss.
 //
 // [Client.Do] performs steps 2 and 3 around a function. [Or] acquires the first free lock of several, [KeepFor]
 // caches a lock in the client, and [Lock.Proclaim] leaves a value for the next holder.
@@ -113,8 +118,8 @@
 // # Closing
 //
 // [Client.Close] cancels running [Client.Do] and [Client.Lead] functions, and waits for at most a second. If a
-// function is still running after that, its lock stays held until the TTL expires. To hand over immediately, cancel
-// the context and wait for Do or Lead to return before you call Close.
+// function is still running after that, its lock stays held for the TTL and the lock delay. To hand over immediately,
+// cancel the context and wait for Do or Lead to return before you call Close.
 //
 // # Errors
 //

@@ -16,7 +16,7 @@ type grant struct {
 	op                string // name of the operation that made the claim, for errors
 	names             []string
 	token             Token
-	lockDelay         time.Duration // how long others must wait if the grant is lost
+	lockDelay         time.Duration // the claim's lock delay
 	revision          uint64
 	since             time.Time
 	predecessor       Predecessor
@@ -30,6 +30,7 @@ type grant struct {
 	release        *pendingRelease // set once the holder has called Unlock or Resign
 	reentryGate    *reentryGate    // serializes the callers that re-enter this grant; nil until the first one does
 	turnOwner      *grant          // the grant at whose reentryGate this grant has taken a turn, or nil
+	hasStopped     bool            // the holder has reported that its work has stopped, after the grant had ended
 	functionDone   bool            // the Do or Lead function that ran under this grant has returned
 	innerFunctions int             // number of running Do functions that have re-entered this grant
 }
@@ -53,9 +54,9 @@ type grantKind interface {
 	releaseOnCloseLocked() *call
 	// stopCachingLocked makes the client return a cached lock to the cell as soon as no tenure is held.
 	stopCachingLocked()
-	// markStoppedLocked records that the work under a lost grant has stopped. It reports whether other holders in this client may
-	// still be working under the same grant from the cell.
-	markStoppedLocked() (othersRunning bool)
+	// confirmStopLocked is called when the work under an ended grant has stopped, and may be called again. It returns the
+	// confirmation, or nil if the cell needs none, or other holders in this client may still work under the same grant from the cell.
+	confirmStopLocked() *pendingRelease
 }
 
 // Predecessor describes how the previous holder of a lock, or the previous leader of an election, ended. Its

@@ -38,7 +38,7 @@ type HealthCheck struct {
 //
 // After h.Failures consecutive failures, the leadership ends with ErrUnhealthy. The next candidate is elected once the
 // work has stopped: when the function of [Client.Lead] returns, or the caller of [Session.Campaign] calls Resign or
-// EndDelay. The client waits for that no longer than the lock delay ([WithElectionDelay]), or 5 s without a lock delay.
+// EndDelay. The client waits for that no longer than the lock delay ([Leadership.Delay]).
 func WithHealthCheck(h HealthCheck) CampaignOption {
 	h.Interval = cmp.Or(h.Interval, DefaultHealthInterval)
 	h.Timeout = cmp.Or(h.Timeout, DefaultHealthTimeout)

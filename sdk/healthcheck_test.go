@@ -128,7 +128,7 @@ func TestLeaderStepsDownIfHealthCheckHangs(t *testing.T) {
 		began := time.Now()
 		<-campaignAsync(t, mustOpenSession(t, c))
 		wantError(t, "the unhealthy leadership", l.Err(), ErrUnhealthy)
-		took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout
+		took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+DefaultLockDelay
 		if took != limit || calls.Load() != 2 {
 			t.Errorf("the hung leader was replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)
 		}

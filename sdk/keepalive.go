@@ -131,9 +131,7 @@ func (s *Session) updateStateLocked(now time.Duration) {
 			why = fmt.Sprintf("the cluster rejects the client: %v", err)
 		}
 		s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrSessionExpired, Message: why})
-		// The cell may still have the session, for example after an outage that stopped the cell's clock. Close the session
-		// there too, or it would keep its locks.
-		s.closeInCellLocked("")
+		s.closeLostLocked(reasonLost)
 	case s.table.conns.current == nil || quiet > s.safeTTL/2:
 		s.setStateLocked(Jeopardy)
 	case s.attachedConn == s.table.conns.current:
@@ -206,9 +204,13 @@ func (s *Session) failoverTimeLocked(l *conn) (from time.Duration, ok bool) {
 
 // handleKeepAliveAckLocked handles the acknowledgement of a keep-alive. An acknowledgement after the deadline does not revive the
 // session.
+//
+// The cell also acknowledges the keep-alives of a session that has lost a grant, but keeps that grant's place only until the earlier
+// deadline. An acknowledgement must therefore never overtake the news of a loss. On one connection, the cell sends both in order.
+// After a reconnect, acknowledgements count only once the client knows which grants have ended.
 func (s *Session) handleKeepAliveAckLocked(number uint64, now time.Duration) {
 	s.updateStateLocked(now)
-	if s.err == nil {
+	if s.err == nil && s.claims.pendingChecks == 0 {
 		s.keepAlives.acknowledgeLocked(number, now)
 		s.updateStateLocked(now)
 	}
@@ -224,6 +226,7 @@ func (s *Session) attachLocked(l *conn) {
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Nonce: s.nonce,
 		}}},
 	}
+	s.claims.pendingChecks = 0
 	ca.onFinish = func(resp *api.Response, err error) {
 		switch {
 		case err != nil && (err == s.err || errors.Is(err, ErrSessionNotFound)):
@@ -234,7 +237,7 @@ func (s *Session) attachLocked(l *conn) {
 		case err != nil && s.err == nil:
 			s.table.log.Warn("cannot list the session's lock requests after a reconnect; checking each request separately instead",
 				"session", uint64(s.id), "error", err)
-			defer s.claims.verifyGrantsLocked()
+			defer s.claims.verifyGrantsLocked(codeOf(err) == CodeLimitReached)
 		}
 		s.handleAttachedLocked(l)
 	}

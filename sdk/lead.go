@@ -105,7 +105,7 @@ func (sh *sharedSession) leadOnce(
 func (l *Leadership) runAsLeader(ctx context.Context, fn func(context.Context, Token) error, warnings leadWarnings) (done bool, err error) {
 	// The resignation is deferred, so that it also runs if fn panics.
 	outcome := errFunctionPanicked
-	defer l.releaseAfterFunction(ctx, func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) }, l.EndDelay)
+	defer l.releaseAfterFunction(ctx, func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
 	err = runWhileHeld(context.WithValue(ctx, leadershipContextKey{}, l), &l.grant, fn)
 	outcome = ErrStop
 	lost := l.Err()

@@ -12,10 +12,11 @@ import (
 
 // Leadership represents one term as the leader of an election. It is safe for concurrent use.
 //
-// A leader learns only after a delay that it was preempted or that an operator ended its term. Until then, the
-// resource must reject its writes by checking the fencing token.
+// If the leader is preempted, or an operator ends its term, the next leader starts once this one has confirmed its stop
+// with Resign or EndDelay, or after its deadline and lock delay.
 type Leadership struct {
 	*cellGrant
+	delay       time.Duration       // the lock delays of the session and the campaign
 	resignation *pendingResignation // set by stepDown; guarded by core.mu
 }
 
@@ -51,6 +52,10 @@ func (s *Session) campaign(ctx context.Context, name string, o *campaignOptions)
 	}
 	req.Labels = s.claimLabels(req.Labels)
 	cl := &claim{session: s, op: "campaign", names: []string{name}, req: &api.Request{Op: &api.Request_Campaign{Campaign: req}}}
+	sessionDelay := s.lockDelay
+	if carrySessionDelay(cl.req, sessionDelay, o.handler != nil) {
+		sessionDelay = 0
+	}
 	g, err := cl.await(ctx, func(seq, acked uint64) {
 		req.Cell, req.Session, req.Sequence, req.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
 	})
@@ -58,7 +63,7 @@ func (s *Session) campaign(ctx context.Context, name string, o *campaignOptions)
 		return nil, err
 	}
 	g.backgroundRelease, g.drains = o.background, o.handler != nil && g.lockDelay > 0
-	l := &Leadership{cellGrant: g}
+	l := &Leadership{cellGrant: g, delay: sessionDelay + g.lockDelay}
 	if o.handler != nil {
 		o.handler.latest.Store(l)
 	}
@@ -68,10 +73,9 @@ func (s *Session) campaign(ctx context.Context, name string, o *campaignOptions)
 // Term returns the number of leaders that the election has had, including this one.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Delay returns the lock delay: how long no other candidate is elected if this leadership ends without Resign or
-// Transfer. See [WithElectionDelay]. If it is 0, the next candidate is elected immediately, possibly before this
-// leader is notified.
-func (l *Leadership) Delay() time.Duration { return l.lockDelay }
+// Delay returns the lock delay: how long after its deadline a leader that has lost its leadership may take to stop. It is the sum
+// of [WithSessionLockDelay] and [WithElectionDelay]. With [AtMost] or [WithLeaderHandler], it is the latter if that is set.
+func (l *Leadership) Delay() time.Duration { return l.delay }
 
 // Proclaim sets the leader's value, and returns when observers can see it. The request is retried if its response
 // is lost, and takes effect exactly once. If ctx is done first, the request is not canceled, and its outcome is
@@ -99,7 +103,10 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 // Resign ends the leadership, so that the next candidate is elected. The caller must treat the leadership as ended
 // immediately. Resign returns when the cluster acknowledges the request. If ctx is done first, the request
 // continues in the background until it is acknowledged or the session ends, and calling Resign again resumes the
-// wait. If the leadership was already lost, Resign returns the reason.
+// wait.
+//
+// Call Resign only when the leader's work has stopped, and call it after a loss too. It then confirms the stop, which lets the
+// next leader start, and returns the reason for the loss within a second.
 func (l *Leadership) Resign(ctx context.Context) error { return l.ResignWithError(ctx, nil) }
 
 // ResignWithError is like Resign, and tells the cluster how the leader's work ended. A nil cause is a success, as with Resign. A
@@ -118,7 +125,7 @@ func (l *Leadership) ResignWithError(ctx context.Context, cause error) error {
 		}
 		return err
 	}
-	return l.releaseAndWait(ctx, "resign", ErrResigned, l.resignBuilder(note, false))
+	return l.releaseAndWait(ctx, "resign", ErrResigned, l.resignationBuilder(note, false))
 }
 
 // resignationNote returns the reason that the election's history gets for the argument of ResignWithError.
@@ -134,8 +141,17 @@ func (l *Leadership) resignationNote(cause error) string {
 	return ""
 }
 
-// resignBuilder returns the builder of the request that resigns.
-func (l *Leadership) resignBuilder(note string, isUnhealthy bool) requestBuilder {
+// resignBuilder is like releaseBuilder, for a leadership.
+func (s *Session) resignBuilder(name string, token Token) requestBuilder {
+	return func(seq, acked uint64) *api.Request {
+		return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
+			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(token), Ended: true,
+		}}}
+	}
+}
+
+// resignationBuilder returns the builder of a resignation that says how the leader's work ended.
+func (l *Leadership) resignationBuilder(note string, isUnhealthy bool) requestBuilder {
 	return func(seq, acked uint64) *api.Request {
 		req := l.releaseRequest(seq, acked)
 		req.GetResign().Reason, req.GetResign().Unhealthy = note, isUnhealthy
@@ -223,9 +239,8 @@ func WithPriority(priority int) CampaignOption {
 }
 
 // WithPreemption lets the candidate replace a leader with a lower priority, once that leader has served its minimum
-// tenure. Points gained by waiting do not count for preemption. If the leader has a lock delay
-// ([WithElectionDelay]), the candidate must wait out the delay, so a candidate with a timeout of 0 does not preempt
-// that leader.
+// tenure. Points gained by waiting do not count for preemption. The candidate must wait until the leader
+// has stopped, so a candidate with a timeout of 0 preempts nobody.
 func WithPreemption() CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.preempt = true })
 }
@@ -242,10 +257,8 @@ func WithAging(interval time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.aging = interval })
 }
 
-// WithElectionDelay sets a lock delay of up to 1 h. If the leadership ends without the leader's own Resign or
-// Transfer, no other candidate is elected for d, so that the leader's work has time to stop. The campaign waits
-// up to a second for a new cluster to enable the option. If a node is too old for it, the campaign continues
-// without a delay. [Leadership.Delay] returns the delay in effect.
+// WithElectionDelay is like [WithLockDelay], for a leadership that ends without the leader's own Resign or Transfer.
+// [Leadership.Delay] returns the delay in effect.
 func WithElectionDelay(d time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.delay = d })
 }
@@ -279,7 +292,7 @@ func (o *campaignOptions) request(name string) (*api.CampaignRequest, error) {
 		return nil, invalidArgument(op, name, "invalid aging interval %v: must be between %v and %v", o.aging, MinAging, MaxAging)
 	case o.wait < 0:
 		return nil, invalidArgument(op, name, "invalid wait %v: must not be negative", o.wait)
-	case o.delay < 0 || o.delay > time.Hour:
+	case o.delay < 0 || o.delay > maxLockDelay:
 		return nil, invalidArgument(op, name, "invalid lock delay %v: must be between 0 and 1h", o.delay)
 	}
 	if err := o.holdTimeLimits.check(op, name); err != nil {

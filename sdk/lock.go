@@ -85,6 +85,7 @@ func (s *Session) newClaim(op string, req *api.AcquireRequest) *claim {
 	for i, it := range req.Items {
 		cl.names[i] = it.GetName()
 	}
+	carrySessionDelay(cl.req, s.lockDelay, false)
 	return cl
 }
 
@@ -111,20 +112,22 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 
 // Unlock releases the lock. The caller must treat the lock as released immediately. Unlock returns when the cluster
 // acknowledges the request. If ctx is done first, the request continues in the background until it is acknowledged
-// or the session ends, and calling Unlock again resumes the wait. If the lock was already lost, Unlock returns the
-// reason.
+// or the session ends, and calling Unlock again resumes the wait.
+//
+// Call Unlock only when the work under the lock has stopped, and call it after a loss too. It then confirms the stop, which lets the
+// next holder start, and returns the reason for the loss within a second.
 //
 // Unlock returns immediately with [BackgroundRelease], or if the session caches the lock ([KeepFor]).
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.releaseAndWait(ctx, "unlock", ErrReleased, l.source.releaseRequest)
 }
 
-// releaseBuilder returns a builder for the request that releases a lock. If endDelay is set and the lock was lost, the request
-// ends the lock delay.
-func (s *Session) releaseBuilder(name string, token Token, endDelay bool) requestBuilder {
+// releaseBuilder returns a builder for the request that releases a lock whose work has stopped. If the lock was lost, perhaps while
+// the request was in flight, the request confirms the stop.
+func (s *Session) releaseBuilder(name string, token Token) requestBuilder {
 	return func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(token), Ended: endDelay,
+			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: name, Token: uint64(token), Ended: true,
 		}}}
 	}
 }
@@ -205,8 +208,8 @@ func Or(names ...string) LockOption {
 	return lockOption(func(o *lockOptions) { o.orNames = append(o.orNames, names...) })
 }
 
-// WithLockDelay sets a lock delay of up to 1 h. If the holder loses the lock without releasing it, no other client
-// can acquire it for d.
+// WithLockDelay adds up to 1 h to the session's lock delay ([WithSessionLockDelay]), for work that needs more than 5 s to stop. A
+// holder that loses the lock keeps its place until it confirms its stop, or until its deadline and both delays have passed.
 func WithLockDelay(d time.Duration) LockOption {
 	return lockOption(func(o *lockOptions) { o.delay = d })
 }
@@ -254,7 +257,7 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	if mode == api.Mode_PERMITS && (o.permits < 1 || o.capacity < o.permits || o.capacity > 1<<31-1) {
 		return nil, invalidArgument(op, name, "cannot request %d of %d permits: must be between 1 and the capacity", o.permits, o.capacity)
 	}
-	if o.wait < 0 || o.delay < 0 || o.delay > time.Hour {
+	if o.wait < 0 || o.delay < 0 || o.delay > maxLockDelay {
 		return nil, invalidArgument(op, name,
 			"invalid wait %v or lock delay %v: neither may be negative, and the lock delay must be at most 1h", o.wait, o.delay)
 	}

@@ -27,11 +27,11 @@ const (
 //
 // Caching has these costs:
 //
-//   - Another client waits one more commit for an idle lock, or the session's TTL if this client dies. Its TryLock
-//     waits for up to 2 s for this client to respond.
+//   - Another client waits one more commit for an idle lock, or the session's TTL and lock delay if this client dies. Its
+//     TryLock waits for up to 2 s for this client to respond.
 //   - Tokens increase for each lock, but not across locks, and not among shared holders in different sessions.
-//   - Until the client learns that an operator has broken the lock or ended the session, it can start new tenures
-//     with tokens lower than the next holder's. The resource must check fencing tokens.
+//   - Until the client learns that an operator has broken the lock or ended the session, it can start new tenures. The
+//     next holder waits for them, unless the operator has forced the hand-over.
 //
 // KeepFor cannot be combined with [And], [Or], [Permits], [AtLeast] or [AtMost]. It has no effect if d is 0.
 func KeepFor(d time.Duration) LockOption { return lockOption(func(o *lockOptions) { o.keepFor = d }) }
@@ -98,6 +98,7 @@ func (s *Session) acquireCached(ctx context.Context, u *cacheRequest, outer *hel
 	case err != nil:
 		return nil, err
 	case g.err != nil:
+		g.reportStoppedLocked()
 		return nil, g.err
 	case g.source.tokenCount == 0:
 		t.wakeQueuedReadersLocked(u)
@@ -129,17 +130,7 @@ func (k *lockCache) serveOrEnqueueLocked(name string, u *cacheRequest) (*cacheEn
 	switch b := t.block; {
 	case t.waiters.Len() == 0 && t.tryServeLocked(u):
 	case u.req.GetTry() && b != nil && b.exclusivelyHeldLocked():
-		holder := b.tenures[0]
-		return nil, &Error{
-			Op:           u.op,
-			Name:         name,
-			Code:         CodeHeld,
-			Definite:     true,
-			Holder:       k.session.id,
-			Token:        holder.token,
-			Since:        holder.since,
-			HolderLabels: b.labels,
-		}
+		return nil, t.blockedErrorLocked(u, CodeHeld)
 	case u.req.GetTry() || len(u.req.GetUnder()) > 0:
 		// Do not queue locally: TryLock must not wait, and deadlock detection needs the cell to see a caller that holds other locks.
 	default:
@@ -219,7 +210,7 @@ func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	case <-ctx.Done():
 		err = &waitError{op: u.op, name: t.name, contextErr: causeOf(ctx), note: "still waiting behind other calls of the same session"}
 	case <-timeout:
-		err = &Error{Op: u.op, Name: t.name, Code: CodeWaitTimedOut, Definite: true}
+		err = t.timeoutError(u)
 	case <-s.done:
 	}
 	s.table.mu.Lock()
@@ -237,13 +228,34 @@ func (t *cacheEntry) await(ctx context.Context, u *cacheRequest) error {
 	if u.tenure != nil && u.tenure.checkLocked() != nil { // The tenure was lost before its caller received it.
 		g := u.tenure
 		u.tenure = nil
-		g.block.markTenureStoppedLocked(&g.grant, true)
+		g.reportStoppedLocked()
 		return g.err
 	}
 	if wait > 0 {
 		u.req.WaitMs = ceilMillis(max(wait-(s.table.cfg.Now()-began), 1))
 	}
 	return nil
+}
+
+// timeoutError returns the error of a call that has timed out in the local queue. It names the holder if that is in this session.
+func (t *cacheEntry) timeoutError(u *cacheRequest) *Error {
+	s := t.cache.session
+	s.table.mu.Lock()
+	defer s.table.mu.Unlock()
+	return t.blockedErrorLocked(u, CodeWaitTimedOut)
+}
+
+// blockedErrorLocked returns an error with the given code that names the oldest local tenure, if there is one.
+func (t *cacheEntry) blockedErrorLocked(u *cacheRequest, code Code) *Error {
+	s := t.cache.session
+	err := &Error{Op: u.op, Name: t.name, Code: code, Definite: true}
+	for _, b := range s.table.blocks[t.name] {
+		if b.grant.session == s && len(b.tenures) > 0 {
+			err.Holder, err.Token, err.Since, err.HolderLabels = s.id, b.tenures[0].token, b.tenures[0].since, b.labels
+			break
+		}
+	}
+	return err
 }
 
 // releaseExpiredLocked releases the cached locks that have been idle for their KeepFor duration, and returns when to call it again.

@@ -413,7 +413,7 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	// The successor waits as long as the options say, and no longer.
 	earliest, latest := caused, returned
 	if e.reason == ReasonExpired && e.cause != nil { // The cell receives nothing more from the subject.
-		latest = caused.Add(DefaultTTL)
+		latest = caused.Add(DefaultTTL + DefaultLockDelay)
 		if s.hasOption("WithLockDelay") {
 			earliest, latest = returned.Add(pairLockDelay), latest.Add(pairLockDelay)
 		}

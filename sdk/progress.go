@@ -9,7 +9,7 @@ import (
 
 // WithStall enables a watchdog. The session ends with ErrStalled if it holds a lock or leadership and
 // [Session.Progress] is not called for d. Without a watchdog, a hung process keeps its locks forever, because the
-// client keeps renewing the session.
+// client keeps renewing the session. The locks pass on when their holders have stopped, or after the lock delay.
 func WithStall(d time.Duration) SessionOption {
 	return func(o *sessionOptions) { o.stallTimeout = d }
 }
@@ -34,12 +34,12 @@ func (s *Session) stallDeadlineLocked() time.Duration {
 // endStalledLocked ends a session whose watchdog has expired. It also closes the session in the cell, which would otherwise keep the
 // session for a whole TTL.
 func (s *Session) endStalledLocked() {
-	message, note := fmt.Sprintf("no progress was reported for %v", s.stallTimeout), ""
+	message, note := fmt.Sprintf("no progress was reported for %v", s.stallTimeout), reasonLost
 	for _, cl := range s.claims.bySequence {
 		if cl.grant != nil && cl.req.GetCampaign() != nil {
 			note = termreason.Failed(message)
 		}
 	}
 	s.markLostLocked(&Error{Op: "session", Name: s.id.String(), Code: CodeSessionOver, cause: ErrStalled, Message: message})
-	s.closeInCellLocked(note)
+	s.closeLostLocked(note)
 }

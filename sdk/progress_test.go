@@ -33,9 +33,10 @@ func TestStallTimeoutEndsSessionOnlyWhileItHoldsLock(t *testing.T) {
 		s.Progress()
 		wantError(t, "the stalled lock", l.Err(), ErrStalled)
 		wantError(t, "the stalled session", s.Err(), ErrStalled)
+		time.Sleep(DefaultLockDelay)
 		synctest.Wait()
 		if holders, _ := f.queueSizes("job"); holders != 0 {
-			t.Errorf("the lock has %d holders in the cell after the stall, want 0", holders)
+			t.Errorf("the lock has %d holders in the cell after the stall and the lock delay, want 0", holders)
 		}
 	})
 }

@@ -54,7 +54,7 @@ func (g *reenteredGrant) releaseOnCloseLocked() *call { return nil }
 
 func (g *reenteredGrant) stopCachingLocked() { g.root.kind.stopCachingLocked() }
 
-func (g *reenteredGrant) markStoppedLocked() (othersRunning bool) { return false }
+func (g *reenteredGrant) confirmStopLocked() *pendingRelease { return nil }
 
 // reenter returns an inner lock for a caller that already holds h. The inner lock ends when the innermost enclosing lock in ctx
 // ends.
@@ -133,7 +133,7 @@ func (g *reenteredGrant) awaitTurn(ctx context.Context, turn *reentryGate, req *
 	case turn.taken <- struct{}{}:
 		return nil
 	case <-timeout:
-		return &Error{Op: g.op, Name: name, Code: CodeWaitTimedOut, Definite: true}
+		return &Error{Op: g.op, Name: name, Code: CodeWaitTimedOut, Definite: true, Holder: g.session.id, Token: g.token, Since: g.since}
 	case <-g.outer.done:
 	case <-ctx.Done():
 	}

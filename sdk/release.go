@@ -55,7 +55,8 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 	case r != nil:
 		c.mu.Unlock()
 	case g.err != nil:
-		defer c.mu.Unlock()
+		c.mu.Unlock()
+		g.confirmAfterLoss(ctx)
 		return g.err
 	default:
 		r = newPendingRelease()

@@ -187,7 +187,7 @@ func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				holder, s := mustOpenSession(t, c, WithTTL(time.Hour)), mustOpenSession(t, c, WithTTL(time.Hour))
+				holder, s := mustOpenSession(t, c, WithTTL(time.Hour)), mustOpenSession(t, c, WithTTL(time.Hour), WithSessionLockDelay(0))
 				mustLock(t, holder, "busy")
 				var results []<-chan error
 				for range n {

@@ -96,10 +96,12 @@ type Session struct {
 
 	closeResult      *pendingRelease  // the result of CloseSession; nil until the close begins
 	heldAtClose      []*claim         // the claims that only CloseSession ends
-	cleanupsDone     chan struct{}    // closed when pendingCleanups becomes empty; nil unless Detach waits for that
+	cleanupsDone     chan struct{}    // closed when pendingCleanups becomes empty; nil unless a caller waits for that
 	closeCall        *call            // the CloseSession request; nil until the close begins
 	pendingCleanups  map[*call]*claim // releases and withdrawals that the cell has not acknowledged
 	rejectedCleanups []*claim         // claims that stay held because the cell rejected their cleanup; at most maxRejectedCleanups
+	stopTimer        *time.Timer      // ends the wait of closeLostLocked for the holders; nil if there is no such wait
+	afterClose       []func()         // the confirmations that follow the CloseSession of closeLostLocked
 	skipCleanupWait  bool             // CloseSession no longer waits for pendingCleanups
 	hasKeys          bool             // a release or resignation has reported that the session owns keys
 	runningFunctions int              // calls of Do and Lead that may be running a function under the session's locks
@@ -171,9 +173,6 @@ func (s *Session) markLostLocked(err error) {
 	s.setStateLocked(Lost)
 	close(s.done)
 	s.table.removeLocked(s)
-	if err != ErrSessionClosed && err != ErrDetached {
-		s.table.log.Warn("session lost", "session", uint64(s.id), "error", err)
-	}
 	if isClientTimeout(err) {
 		// The cell may still grant a waiting claim, and the end of the session would not waive its minimum hold time.
 		for _, cl := range slices.Backward(s.claims.sortedLocked()) {
@@ -182,10 +181,34 @@ func (s *Session) markLostLocked(err error) {
 			}
 		}
 	}
-	for _, cl := range s.claims.sortedLocked() {
+	claims, wasHolding := s.claims.sortedLocked(), s.claims.heldCount > 0
+	for _, cl := range claims {
 		cl.handleSessionEndedLocked(err)
 	}
 	s.failCallsLocked(err)
+	if err != ErrSessionClosed && err != ErrDetached {
+		s.logLossLocked(claims, wasHolding)
+	}
+}
+
+// maxLoggedNames is how many locks and elections the log entry of a lost session names.
+const maxLoggedNames = 8
+
+// logLossLocked logs the loss of the session, which had the given claims. If a holder must stop, it logs even without a configured
+// logger.
+func (s *Session) logLossLocked(claims []*claim, wasHolding bool) {
+	if !wasHolding {
+		s.table.log.Warn("session lost", "session", uint64(s.id), "error", s.err)
+		return
+	}
+	var names []string
+	for _, cl := range claims {
+		if cl.delivered && len(names) < maxLoggedNames {
+			names = append(names, cl.grant.Name())
+		}
+	}
+	s.table.loggerOrDefault().Warn("conch: session lost, with its locks and leaderships",
+		"session", uint64(s.id), "names", names, "error", s.err)
 }
 
 // isClientTimeout reports whether the client has ended a session by its own clock, so that the cell may still have the session.
@@ -195,11 +218,17 @@ func isClientTimeout(err error) bool {
 }
 
 // failCallsLocked fails all pending calls of the session with err. During an orderly close, cleanups continue for as long as the
-// CloseSession request does. After a timeout in the client, only cancellations continue.
+// CloseSession request does. After a timeout in the client, only cancellations continue. Confirmations of a stop continue after
+// any end.
 func (s *Session) failCallsLocked(err error) {
 	for _, id := range slices.Sorted(maps.Keys(s.calls)) {
 		switch ca := s.calls[id]; {
 		case ca == nil: // Failing an earlier call has already ended this call.
+		case ca.isConfirmation && !s.isCellReplacedLocked():
+			s.table.calls.setDeadlineLocked(ca, max(ca.deadline, s.closeDeadlineLocked()))
+			if ca.conn == nil && !ca.retryScheduled && s.attachedConn != s.table.conns.current { // It has waited for the attach.
+				s.table.calls.sendLocked(ca)
+			}
 		case ca.isCleanup && err == ErrSessionClosed, ca.req.GetCancelClaim() != nil && isClientTimeout(err):
 			s.table.calls.setDeadlineLocked(ca, s.closeDeadlineLocked())
 		default:

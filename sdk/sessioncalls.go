@@ -21,6 +21,9 @@ func (s *Session) maySendLocked(ca *call, l *conn) bool {
 	if ca.req.GetAttachSession() != nil {
 		return true
 	}
+	if ca.isConfirmation && s.err != nil { // An ended session cannot be attached.
+		return !s.isCellReplacedLocked()
+	}
 	return s.attachedConn == l && !s.sequences.isWaiting(ca) && (ca != s.closeCall || !s.mustDelayCloseLocked())
 }
 

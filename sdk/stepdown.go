@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -9,9 +8,6 @@ import (
 
 	"github.com/conch-lock/conch/api"
 )
-
-// defaultStopTimeout is how long a leader without a lock delay may take to stop its work after it has stepped down.
-const defaultStopTimeout = 5 * time.Second
 
 // pendingResignation belongs to a leadership that has ended in the client, but that the cell still counts as the leader. A
 // resignation skips the lock delay, so the client holds it back until the work has stopped and the load balancer has noticed.
@@ -34,7 +30,7 @@ func (l *Leadership) stepDown(reason error, note string) {
 	}
 	stopped := make(chan struct{})
 	r := &pendingResignation{claim: l.claim, reportStopped: sync.OnceFunc(func() { close(stopped) }), done: make(chan struct{})}
-	r.build = l.resignBuilder(note, errors.Is(reason, ErrUnhealthy))
+	r.build = l.resignationBuilder(note, errors.Is(reason, ErrUnhealthy))
 	if s.claims.resignations == nil {
 		s.claims.resignations = map[string]*pendingResignation{}
 	}
@@ -52,10 +48,13 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 	s := l.session
 	select {
 	case <-stopped:
-	case <-time.After(cmp.Or(l.lockDelay, defaultStopTimeout)):
+	case <-time.After(l.delay):
 	case <-s.Done():
 	}
-	finish := func(*api.Response, error) {
+	finish := func(_ *api.Response, err error) {
+		if err == nil {
+			l.clearStoppingLocked()
+		}
 		if s.claims.resignations[l.Name()] == r {
 			delete(s.claims.resignations, l.Name())
 		}
@@ -63,8 +62,8 @@ func (l *Leadership) resignAfter(r *pendingResignation, stopped <-chan struct{})
 	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if s.checkLocked() != nil {
-		finish(nil, nil)
+	if err := s.checkLocked(); err != nil {
+		finish(nil, err)
 		return
 	}
 	s.enqueueCleanupLocked("resign", l.claim, r.build, finish)
@@ -81,7 +80,11 @@ func (l *Leadership) finishStepDown(ctx context.Context) (steppedDown bool, err 
 		return r != nil, nil
 	}
 	r.reportStopped()
-	return true, r.wait(ctx, "resign", l.Name())
+	err = r.wait(ctx, "resign", l.Name())
+	if err == nil {
+		l.confirmAfterLoss(ctx) // The session may have ended before the resignation.
+	}
+	return true, err
 }
 
 // awaitResignation waits until the cell no longer counts this session as the leader of an election from which the session has

@@ -77,7 +77,7 @@ func (b *tokenBlock) beginTenureLocked(u *cacheRequest) *localTenure {
 // endTenureLocked removes a tenure that its holder has released. It returns the request that releases the block in the cell, which the
 // caller must send, or nil if the client keeps the lock.
 func (b *tokenBlock) endTenureLocked(g *grant, r *pendingRelease) *call {
-	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
+	b.removeTenureLocked(g)
 	if b.grant.nestedWaits > 0 { // The cell would mistake the next tenure for the tenure whose caller is still waiting for another lock.
 		b.entry.detachBlockLocked(b)
 	}
@@ -147,18 +147,17 @@ func (b *tokenBlock) reportInUseLocked() {
 	})
 }
 
-// releaseLocked ends the block's grant, and returns the request that releases the lock in the cell. The request also ends any lock
-// delay, because no tenure is left. If r is not nil, it receives the result.
+// releaseLocked ends the block's grant, and returns the request that releases the lock in the cell. If r is not nil, it receives the
+// result.
 func (b *tokenBlock) releaseLocked(r *pendingRelease) *call {
-	s := b.grant.session
-	b.grant.endLocked(ErrReleased)
-	return s.newCleanupLocked("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), b.grant.lockDelay > 0),
-		func(_ *api.Response, err error) {
-			b.unregisterLocked()
-			if r != nil {
-				r.finish(err)
-			}
-		})
+	g, token := b.grant, b.lastTokenLocked()
+	g.endLocked(ErrReleased)
+	return g.newReleaseLocked("unlock", token, g.session.releaseBuilder(b.entry.name, token), func(err error) {
+		b.unregisterLocked()
+		if r != nil {
+			r.finish(err)
+		}
+	})
 }
 
 // handleGrantEndedLocked ends all tenures of the block when the grant from the cell is lost.
@@ -171,18 +170,22 @@ func (b *tokenBlock) handleGrantEndedLocked(err error) {
 	}
 	b.entry.detachBlockLocked(b)
 	b.unregisterLocked()
-	b.markTenureStoppedLocked(nil, true)
+	b.confirmIfStoppedLocked()
 	b.entry.serveWaitersLocked()
 }
 
-// markTenureStoppedLocked records that the work under the lost tenure g has stopped, and reports whether all tenures of the block have
-// stopped. In that case it also ends the lock delay if endDelay is set.
-func (b *tokenBlock) markTenureStoppedLocked(g *grant, endDelay bool) (allStopped bool) {
+// removeTenureLocked records that the work under the tenure g has stopped.
+func (b *tokenBlock) removeTenureLocked(g *grant) {
 	b.tenures = slices.DeleteFunc(b.tenures, func(o *grant) bool { return o == g })
-	if s := b.grant.session; endDelay && len(b.tenures) == 0 && b.grant.lockDelay > 0 && s.err == nil {
-		s.enqueueCleanupLocked("end delay", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), true), nil)
+}
+
+// confirmIfStoppedLocked confirms the stop of a lost block once no tenure is left. It returns the confirmation, or nil until then.
+func (b *tokenBlock) confirmIfStoppedLocked() *pendingRelease {
+	if g := b.grant; g.isStopping && len(b.tenures) == 0 {
+		g.confirmation = g.session.confirmLocked(g.claim, b.lastTokenLocked())
+		g.clearStoppingLocked()
 	}
-	return len(b.tenures) == 0
+	return b.grant.confirmation
 }
 
 // unregisterLocked removes the block from the client's index once the cell has ended its grant.

@@ -15,7 +15,7 @@ import (
 // call Wait first. Use errors.As to find the error.
 //
 // A failed lock request or campaign returns it only if the session's TTL exceeds [DefaultTTL], or with [AtLeast] or
-// [WithPreemption]. Any other request blocks others for at most the default TTL and its lock delay.
+// [WithPreemption]. Any other request blocks others for at most the default TTL and the lock delay.
 type UnconfirmedError struct {
 	// Err is why the call failed.
 	Err error

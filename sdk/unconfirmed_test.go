@@ -68,7 +68,7 @@ func TestLockOrCampaignWithLostResponseIsCancelledAfterOutage(t *testing.T) {
 		err                   error
 		heldFor               time.Duration
 	}{
-		"long TTL":          {time.Hour, 0, time.Second, context.DeadlineExceeded, time.Hour},
+		"long TTL":          {time.Hour, 0, time.Second, context.DeadlineExceeded, time.Hour + DefaultLockDelay},
 		"minimum hold time": {DefaultTTL, time.Hour, time.Second, context.DeadlineExceeded, time.Hour},
 		"session expires":   {DefaultTTL, time.Hour, time.Minute, ErrSessionExpired, time.Hour},
 	} {
@@ -197,7 +197,7 @@ func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 				s := mustOpenSession(t, c, WithTTL(time.Minute))
 				loseUntil(f, 3*time.Second, isGiveUpRequest)
 				giveUp(t, s)
-				heldFor := time.Minute
+				heldFor := time.Minute + DefaultLockDelay
 				if strings.HasPrefix(name, "resignation") {
 					heldFor += time.Second
 				}
@@ -267,6 +267,6 @@ func TestDetachAndCloseNoWaitReportLockWhoseReleaseFailed(t *testing.T) {
 			t.Errorf("Detach returned %v, want an error that says the session may still hold x", err)
 		}
 		wantError(t, "Discard", y.Discard(t.Context()), nil)
-		wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, time.Second)), time.Hour)
+		wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, time.Second)), time.Hour+DefaultLockDelay)
 	})
 }

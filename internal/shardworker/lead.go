@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/internal/shardplan"
@@ -76,7 +77,9 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 		return attempt{ended: "cannot campaign: " + err.Error()}
 	}
 	outcome := sdk.ErrStop
-	defer release(func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
+	var hasStopped atomic.Bool
+	hasStopped.Store(true)
+	defer func() { m.resign(l, outcome, hasStopped.Load()) }()
 	if ctx.Err() != nil || m.permit.Err() != nil {
 		return a
 	}
@@ -89,7 +92,8 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	defer cancel(nil)
 	began := time.Now()
 	outcome = errPanicked // The resignation is deferred, so it also runs after a panic.
-	err = m.runWork(ctx, Shard{Index: shard, Leadership: l, Permit: m.permit, Held: held})
+	hasStopped.Store(false)
+	err = m.runWork(ctx, Shard{Index: shard, Leadership: l, Permit: m.permit, Held: held, hasStopped: &hasStopped})
 	outcome, a.ran = sdk.ErrStop, time.Since(began)
 
 	switch lost := cmp.Or(l.Err(), m.permit.Err()); {
@@ -111,6 +115,18 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	return a
 }
 
+// resign gives up a shard whose Work has returned. After a loss that would confirm the stop, which only Work can know of.
+func (m *member) resign(l *sdk.Leadership, outcome error, hasStopped bool) {
+	lost := l.Err()
+	isLost := lost != nil && lost != sdk.ErrResigned && !errors.Is(lost, sdk.ErrUnhealthy)
+	if !hasStopped && (isLost || m.permit.Err() != nil) {
+		m.mayStillWork.Store(true)
+	}
+	if hasStopped || lost == nil || errors.Is(lost, sdk.ErrUnhealthy) {
+		release(func(ctx context.Context) error { return l.ResignWithError(ctx, outcome) })
+	}
+}
+
 // runWork calls Work, and warns repeatedly if the call continues long after ctx is done. ctx must be done soon after the call.
 func (m *member) runWork(ctx context.Context, s Shard) error {
 	returned := make(chan struct{})
@@ -118,7 +134,7 @@ func (m *member) runWork(ctx context.Context, s Shard) error {
 	m.running.Go(func() {
 		<-ctx.Done()
 		asked := time.Now()
-		for wait := m.LockDelay + slowStopMargin; ; wait = warningInterval {
+		for wait := s.Leadership.Delay() + slowStopMargin; ; wait = warningInterval {
 			select {
 			case <-returned:
 				return

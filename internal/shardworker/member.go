@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conch-lock/conch/internal/shardplan"
@@ -29,6 +30,8 @@ type member struct {
 	id      uint64
 	wakeups chan struct{} // triggers a reconciliation
 	running sync.WaitGroup
+	// mayStillWork means that Work has returned after a loss without confirming its stop.
+	mayStillWork atomic.Bool
 
 	mu        sync.Mutex
 	workers   []uint64   // in ascending order; empty until the semaphore has been read

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strconv"
-	"time"
 
 	"github.com/conch-lock/conch/internal/shardplan"
 	"github.com/conch-lock/conch/sdk"
@@ -14,8 +13,8 @@ import (
 
 // acquirePermit waits until the session holds a permit of the group's semaphore.
 //
-// The permit's lock delay blocks all joins after the loss of a worker. It cannot be left out: workers of version 1.3.0 with another
-// number of shards wait only for this semaphore, and only a lock delay also outlasts an operator's end of the session.
+// A lost permit keeps its place and the semaphore's capacity until its worker has stopped, which keeps out workers with another number
+// of shards. The permit therefore needs the same lock delay as the shards.
 func (c *Config) acquirePermit(ctx context.Context, session *sdk.Session) (*sdk.Lock, error) {
 	name := shardplan.SemaphoreName(c.Name)
 	options := []sdk.LockOption{
@@ -24,7 +23,7 @@ func (c *Config) acquirePermit(ctx context.Context, session *sdk.Session) (*sdk.
 	}
 	permit, err := session.TryLock(ctx, name, options...)
 	if errors.Is(err, sdk.ErrHeld) {
-		c.logWait(ctx, name)
+		c.Log(slog.LevelInfo, c.Name, "standing by until a worker's permit is free")
 		permit, err = session.Lock(ctx, name, options...)
 	}
 	if errors.Is(err, sdk.ErrCapacityMismatch) {
@@ -33,14 +32,11 @@ func (c *Config) acquirePermit(ctx context.Context, session *sdk.Session) (*sdk.
 	return permit, err
 }
 
-// logWait says why the worker must wait for a permit.
-func (c *Config) logWait(ctx context.Context, semaphore string) {
-	if info, err := c.Client.ShowLock(ctx, semaphore); err == nil && info.DelayedUntil != nil {
-		left := time.Until(*info.DelayedUntil).Round(time.Second)
-		c.Log(slog.LevelWarn, c.Name, fmt.Sprintf("waiting %v for the lock delay of a lost worker: keep the other workers running", left))
-		return
+// releasePermit releases the permit. For a lost permit that confirms the stop, unless some work may still be running.
+func (m *member) releasePermit() {
+	if m.permit.Err() == nil || !m.mayStillWork.Load() {
+		release(m.permit.Unlock)
 	}
-	c.Log(slog.LevelInfo, c.Name, "standing by: there are as many workers as shards")
 }
 
 // checkOlderPermits returns an error if a worker with another number of shards held a permit when this permit was granted. The

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -33,14 +34,16 @@ type Config struct {
 	Name   string // the group
 	Shards int
 
-	Value          []byte
-	Labels         map[string]string // of the session
-	TTL, LockDelay time.Duration
+	Value  []byte
+	Labels map[string]string // of the session
+	TTL    time.Duration
+	// The session and each of its claims have a lock delay. The work of a lost shard has their sum to stop.
+	SessionLockDelay, LockDelay time.Duration
 	// HasHealthCheck means that the caller may cancel Run with a cause that wraps sdk.ErrUnhealthy.
 	HasHealthCheck bool
 
-	// Work runs in its own goroutine while the worker leads a shard. It must return when ctx is done. After the loss of the leadership,
-	// Work must call EndDelay itself if nothing of its work is still running. An error before ctx is done is a failure.
+	// Work runs in its own goroutine while the worker leads a shard. It must return when ctx is done. After a loss,
+	// Work must call [Shard.EndDelay] if nothing of its work is still running. An error before ctx is done is a failure.
 	Work func(ctx context.Context, s Shard) error
 	// Redact converts a failure of Work to the error that the election's history shows to all observers.
 	Redact func(error) error
@@ -53,8 +56,19 @@ type Shard struct {
 	Index      int
 	Leadership *sdk.Leadership
 	Permit     *sdk.Lock // the worker's membership
-	// Held is canceled shortly after the leadership or the permit is lost. Only the lock delay then keeps other workers out.
+	// Held is canceled shortly after the leadership or the permit is lost. The work then has the lock delay to stop.
 	Held context.Context
+
+	hasStopped *atomic.Bool // EndDelay was called
+}
+
+// EndDelay confirms that the shard's work has stopped, so that the next owner of a lost shard can start.
+func (s Shard) EndDelay(ctx context.Context) error {
+	s.hasStopped.Store(true)
+	if s.Leadership.Err() == nil { // The worker resigns.
+		return nil
+	}
+	return s.Leadership.EndDelay(ctx)
 }
 
 // Check returns an error that wraps sdk.ErrInvalid if no worker can run with the configuration.
@@ -146,7 +160,7 @@ func isPermanent(err error) bool {
 func (w *Worker) joinAndWork(ctx context.Context) (joined bool, err error) {
 	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	session, err := w.Client.NewSession(openCtx, sdk.WithTTL(w.TTL), sdk.WithLabels(w.Labels))
+	session, err := w.Client.NewSession(openCtx, sdk.WithTTL(w.TTL), sdk.WithSessionLockDelay(w.SessionLockDelay), sdk.WithLabels(w.Labels))
 	if err != nil {
 		return false, err
 	}
@@ -155,13 +169,14 @@ func (w *Worker) joinAndWork(ctx context.Context) (joined bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer release(permit.Unlock) // Workers with another number of shards may start then, so all work must have returned.
+	m := newMember(w, permit)
+	defer m.releasePermit() // Workers with another number of shards may start then, so all work must have returned.
 	if err := w.checkOlderPermits(ctx, permit); err != nil {
 		return false, err
 	}
 
 	w.Log(slog.LevelInfo, w.Name, fmt.Sprintf("joined as worker %d", permit.Token()))
-	err = newMember(w, permit).run(ctx)
+	err = m.run(ctx)
 	level := slog.LevelInfo
 	if ctx.Err() == nil {
 		level = slog.LevelWarn

@@ -23,7 +23,8 @@ type LockerConfig struct {
 	// Prefix is prepended to a job's name to form the names of its lock and of the key that records its ticks. The
 	// default is DefaultPrefix. Independent schedules need different prefixes.
 	Prefix string
-	// TTL is how long a dead process keeps its locks, from 500 ms to 24 h. The default is 10 s.
+	// TTL is the session's TTL, from 500 ms to 24 h. The default is 10 s. A dead process keeps its locks for the TTL and the lock
+	// delay of 5.5 s.
 	TTL time.Duration
 	// Labels are attached to the session, where operators can see them.
 	Labels map[string]string
@@ -114,7 +115,7 @@ func (l *Locker) Task(key string, fn Func) func(ctx context.Context) error {
 }
 
 // Close cancels the contexts of the running jobs of Task and ends the session, as [sdk.Session.Close] does: the locks are
-// released when those jobs have returned, or after the TTL. Later calls of Lock fail with ErrClosed.
+// released when those jobs have returned, or after the TTL and the lock delay. Later calls of Lock fail with ErrClosed.
 func (l *Locker) Close(ctx context.Context) error { return l.session.close(ctx) }
 
 // heldLock is a gocron.Lock.

@@ -13,7 +13,8 @@
 //  2. While all workers are healthy and none joins or leaves, their shares differ by at most one. Workers beyond the number of shards
 //     stand by.
 //  3. A join moves only the new worker's share. A crash or a stop moves only the shards of that worker.
-//  4. When a shard moves between two live workers, the next owner starts after the previous owner's function has returned.
+//  4. The next owner of a shard starts after the previous owner's function has returned. If the shard was lost, the function has
+//     until its deadline and the lock delay have passed, which gives it at least 5 s by default.
 //  5. Workers with different numbers of shards do not work at the same time. A worker waits until all workers with another number
 //     have left.
 //  6. A worker whose function always fails does not keep a shard from the others, and makes way for a standby. Shares are even

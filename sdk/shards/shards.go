@@ -20,20 +20,24 @@ const endDelayTimeout = 2 * time.Second
 type Option func(*options)
 
 type options struct {
-	value          []byte
-	ttl, lockDelay time.Duration
-	logger         *slog.Logger
+	value                       []byte
+	ttl                         time.Duration
+	sessionLockDelay, lockDelay time.Duration
+	logger                      *slog.Logger
 }
 
 // WithValue sets the value that observers see for each shard of this worker, such as the worker's address.
 func WithValue(value []byte) Option { return func(o *options) { o.value = slices.Clone(value) } }
 
-// WithTTL sets the TTL of the worker's session, after which the shards of a crashed worker move. The default is [sdk.DefaultTTL].
+// WithTTL sets the TTL of the worker's session. The shards of a crashed worker move after the TTL and the lock delay. The default is
+// [sdk.DefaultTTL].
 func WithTTL(ttl time.Duration) Option { return func(o *options) { o.ttl = ttl } }
 
-// WithLockDelay sets how long a lost shard stays without an owner, so that its function has time to return; see
-// [sdk.WithElectionDelay]. No worker joins during the lock delay of a lost worker. The default is 0.
-func WithLockDelay(d time.Duration) Option { return func(o *options) { o.lockDelay = d } }
+// WithLockDelay sets how long after its deadline the function of a lost shard may take to return, before the next owner starts. The
+// default is [sdk.DefaultLockDelay].
+func WithLockDelay(d time.Duration) Option {
+	return func(o *options) { o.sessionLockDelay, o.lockDelay = 0, d }
+}
 
 // WithLogger sets the logger that reports which shards the worker gains and gives up, and why. The default is [slog.Default].
 func WithLogger(logger *slog.Logger) Option { return func(o *options) { o.logger = logger } }
@@ -55,7 +59,7 @@ func Lead(
 	ctx context.Context, client *sdk.Client, name string, count int, fn func(ctx context.Context, shard int, token sdk.Token) error,
 	opts ...Option,
 ) error {
-	o := options{ttl: sdk.DefaultTTL}
+	o := options{ttl: sdk.DefaultTTL, sessionLockDelay: sdk.DefaultLockDelay}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -64,9 +68,9 @@ func Lead(
 	}
 	logger := cmp.Or(o.logger, slog.Default())
 	err := shardworker.New(shardworker.Config{
-		Client: client, Name: name, Shards: count, Value: o.value, TTL: o.ttl, LockDelay: o.lockDelay,
+		Client: client, Name: name, Shards: count, Value: o.value, TTL: o.ttl, SessionLockDelay: o.sessionLockDelay, LockDelay: o.lockDelay,
 		Work: func(ctx context.Context, s shardworker.Shard) error {
-			defer endDelayIfLost(s.Leadership)
+			defer confirmStop(s)
 			return fn(ctx, s.Index, s.Leadership.Token())
 		},
 		Redact: func(error) error { return errors.New("the function returned an error") },
@@ -78,12 +82,9 @@ func Lead(
 	return fmt.Errorf("lead shards of %q: %w", name, err)
 }
 
-// endDelayIfLost lets the next owner of a lost shard start before the lock delay is over.
-func endDelayIfLost(l *sdk.Leadership) {
-	if l.Err() == nil {
-		return
-	}
+// confirmStop lets the next owner of a lost shard start before the lock delay is over.
+func confirmStop(s shardworker.Shard) {
 	ctx, cancel := context.WithTimeout(context.Background(), endDelayTimeout)
 	defer cancel()
-	_ = l.EndDelay(ctx) // If the request is lost, the delay runs to its end.
+	_ = s.EndDelay(ctx) // If the request is lost, the delay runs to its end.
 }

@@ -39,17 +39,6 @@ func TestWorkersThatStartTogetherStartEachShardOnce(t *testing.T) {
 	})
 }
 
-func TestWorkerWarnsWhileLockDelayOfLostWorkerBlocksItsJoin(t *testing.T) {
-	withFleet(t, func(t *testing.T, f *fleet) {
-		a, _, _ := f.threeWorkers()
-		f.cutOff(a, true)
-		f.expectShares(ttl+time.Second, "b=2 c=2")
-		f.join("d", 6)
-		f.expectLog("for the lock delay of a lost worker: keep the other workers running")
-		f.expectShares(lockDelay+2*time.Second, "b=2 c=2 d=2")
-	})
-}
-
 func TestOnlyShardsOfStoppedWorkerAreReassigned(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		a, _, _ := f.threeWorkers()

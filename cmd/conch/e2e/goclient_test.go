@@ -23,20 +23,38 @@ const goDriverVariable = "CONCH_E2E_CLIENT"
 
 // driverRequest is a request to a driver.
 type driverRequest struct {
-	Do, Claim, Name, Key, Value, Cron, TimeZone                                  string
-	WaitMs                                                                       *int
-	TTLMs, LockDelayMs, AtLeastMs, AtMostMs, TenureMs, AgingMs, EveryMs, GraceMs int64
-	Permits, Capacity, Priority, Attempts                                        int
-	And, Or                                                                      []string
-	Labels                                                                       map[string]string
-	Shared, Temporary, Preempt, Retry, Fail                                      bool
+	Do, Claim, Name, Key, Value, Cron, TimeZone                     string
+	WaitMs, LockDelayMs                                             *int
+	TTLMs, AtLeastMs, AtMostMs, TenureMs, AgingMs, EveryMs, GraceMs int64
+	Permits, Capacity, Priority, Attempts                           int
+	And, Or                                                         []string
+	Labels                                                          map[string]string
+	Shared, Temporary, Preempt, Retry, Fail                         bool
 }
 
 func fromMillis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
+func (q driverRequest) claimDelay() time.Duration {
+	if q.LockDelayMs == nil {
+		return 0
+	}
+	return fromMillis(int64(*q.LockDelayMs))
+}
+
+// sessionOptions leaves out the session's lock delay if the request has its own, as the clients with one claim per session do.
+func (q driverRequest) sessionOptions() (options []sdk.SessionOption) {
+	if q.TTLMs != 0 {
+		options = append(options, sdk.WithTTL(fromMillis(q.TTLMs)))
+	}
+	if q.LockDelayMs != nil {
+		options = append(options, sdk.WithSessionLockDelay(0))
+	}
+	return options
+}
+
 func (q driverRequest) lockOptions() []sdk.LockOption {
 	options := []sdk.LockOption{
-		sdk.And(q.And...), sdk.Or(q.Or...), sdk.WithLockLabels(q.Labels), sdk.WithLockDelay(fromMillis(q.LockDelayMs)),
+		sdk.And(q.And...), sdk.Or(q.Or...), sdk.WithLockLabels(q.Labels), sdk.WithLockDelay(q.claimDelay()),
 		sdk.AtLeast(fromMillis(q.AtLeastMs)), sdk.AtMost(fromMillis(q.AtMostMs)),
 	}
 	if q.Shared {
@@ -54,7 +72,7 @@ func (q driverRequest) lockOptions() []sdk.LockOption {
 func (q driverRequest) campaignOptions() []sdk.CampaignOption {
 	options := []sdk.CampaignOption{
 		sdk.WithPriority(q.Priority), sdk.WithTenure(fromMillis(q.TenureMs)), sdk.WithAging(fromMillis(q.AgingMs)),
-		sdk.WithCandidateLabels(q.Labels), sdk.WithElectionDelay(fromMillis(q.LockDelayMs)),
+		sdk.WithCandidateLabels(q.Labels), sdk.WithElectionDelay(q.claimDelay()),
 		sdk.AtLeast(fromMillis(q.AtLeastMs)), sdk.AtMost(fromMillis(q.AtMostMs)),
 	}
 	if q.Preempt {
@@ -124,7 +142,6 @@ type heldClaim interface {
 	Deadline() time.Time
 	Predecessor() sdk.Predecessor
 	Proclaim(ctx context.Context, value []byte) error
-	EndDelay(ctx context.Context) error
 }
 
 // dialFromEnvironment connects with the variables that the other clients read by themselves. CONCH_TIMEOUT, which is the timeout of the
@@ -161,6 +178,7 @@ func runGoDriver() int {
 	defer client.Close()
 	claims := map[string]chan driverRequest{}
 	watches := map[string]*watchState{}
+	var rejections sync.Map // by claim: the error of its last request
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 4<<20) // A request may have the largest value.
 	for lines.Scan() {
@@ -187,6 +205,9 @@ func runGoDriver() int {
 		case "resize":
 			_, err := client.ResizeSemaphore(context.Background(), q.Name, q.Capacity, "")
 			printResponse(q.Claim, "done", err)
+		case "rejection":
+			rejection, _ := rejections.Load(q.Claim)
+			printResponse(q.Claim, fmt.Sprint(rejection), nil)
 		case "seen":
 			printResponse(q.Claim, watches[q.Claim].String(), nil)
 		case "lock", "elect":
@@ -194,6 +215,7 @@ func runGoDriver() int {
 			claims[q.Claim] = requests
 			go func() {
 				if err := serveClaim(client, q, requests); err != nil {
+					rejections.Store(q.Claim, err)
 					printResponse(q.Claim, "", err)
 				}
 			}()
@@ -256,11 +278,7 @@ func (w *watchState) String() string {
 // serveClaim serves the requests about a claim, also after the release. An error means that the claim was not granted.
 func serveClaim(client *sdk.Client, q driverRequest, requests <-chan driverRequest) error {
 	ctx := context.Background()
-	ttl := 10 * time.Second
-	if q.TTLMs != 0 {
-		ttl = time.Duration(q.TTLMs) * time.Millisecond
-	}
-	session, err := client.NewSession(ctx, sdk.WithTTL(ttl))
+	session, err := client.NewSession(ctx, q.sessionOptions()...)
 	if err != nil {
 		return err
 	}
@@ -320,7 +338,7 @@ func serveClaim(client *sdk.Client, q driverRequest, requests <-chan driverReque
 			}
 			printResponse(r.Claim, "done", err)
 		case "release":
-			err := errors.Join(late, release(ctx), claim.EndDelay(ctx))
+			err := errors.Join(late, release(ctx))
 			if closed := session.Close(ctx); err == nil {
 				err = closed
 			}

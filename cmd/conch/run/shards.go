@@ -169,7 +169,7 @@ func (w *shardRun) runCommand(ctx context.Context, s shardworker.Shard) error {
 
 	h := holder{
 		waiter: &waiter{program: w.program, request: &request, signals: signals, session: l.Session()},
-		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), mayGiveUp: w.isStopping.Load,
+		tenure: &shardTenure{Leadership: l, shard: s, held: held}, lockDelay: l.Delay(), mayGiveUp: w.isStopping.Load,
 	}
 	err := h.run("CONCH_ELECTION="+l.Name(), ShardVariable+"="+strconv.Itoa(s.Index), ShardCountVariable+"="+strconv.Itoa(w.count))
 	if errors.Is(err, errKillAfterExpired) {
@@ -207,8 +207,12 @@ func (w *shardRun) stopWhenDone(ctx, held context.Context, permit *sdk.Lock, sig
 // shardTenure is the leadership of a shard. It also counts as lost when the worker has lost its permit, or the command must be killed.
 type shardTenure struct {
 	*sdk.Leadership
-	held context.Context
+	shard shardworker.Shard
+	held  context.Context
 }
+
+// EndDelay implements Tenure.
+func (t *shardTenure) EndDelay(ctx context.Context) error { return t.shard.EndDelay(ctx) }
 
 // Done implements Tenure.
 func (t *shardTenure) Done() <-chan struct{} { return t.held.Done() }

@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"crypto/tls"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -150,6 +151,7 @@ func (a *App) ClientConfig() (sdk.Config, error) {
 		Endpoints: a.Global.Endpoints, Cell: a.Global.Cell, GetTLS: secure,
 		CredentialFile: file, GetCredential: source, PlainCredential: a.Global.Insecure,
 		CredentialExpires: a.warnOfExpiry, Operator: OperatorName(), DialTimeout: a.Global.Timeout,
+		Slog: slog.New(slog.DiscardHandler), // The commands report a lost lock themselves.
 	}, nil
 }
 
