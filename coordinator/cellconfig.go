@@ -36,6 +36,7 @@ type cellSettings struct {
 	Limits                                    machine.Limits
 	Settings                                  store.Settings
 	Tuning                                    raftnode.Tuning
+	CountersFromClock                         bool
 	MaxLevel, MaxQueueBytes, maxRecheckBurst  int
 	RequestTimeout, WatchStall, HandOver      time.Duration
 	idleTimeout, timeSlice                    time.Duration

@@ -104,21 +104,22 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.state.Store(peers.Starting)
 	wall := func() int64 { return time.Now().UnixMilli() }
 	s.cell = cell.New(cell.Config{
-		Self:           s.self,
-		Boot:           cfg.bootCount,
-		Limits:         cfg.Limits,
-		RequestTimeout: cfg.RequestTimeout,
-		Members:        s.groupMembers,
-		Floor:          machine.Level(cfg.host.Floor()),
-		RaiseFloor:     s.persistFeatureLevel,
-		MaxLevel:       machine.Level(cfg.MaxLevel),
-		ClusterLevel:   cfg.clusterLevel,
-		Wall:           wall,
-		Rejects:        s.rejectIfDisksFull,
-		Send:           func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
-		Output:         s.onApplied,
-		Leadership:     s.onLeaderChange,
-		Restored:       s.onSnapshotRestored,
+		Self:              s.self,
+		Boot:              cfg.bootCount,
+		Limits:            cfg.Limits,
+		RequestTimeout:    cfg.RequestTimeout,
+		Members:           s.groupMembers,
+		Floor:             machine.Level(cfg.host.Floor()),
+		RaiseFloor:        s.persistFeatureLevel,
+		MaxLevel:          machine.Level(cfg.MaxLevel),
+		ClusterLevel:      cfg.clusterLevel,
+		CountersFromClock: cfg.CountersFromClock,
+		Wall:              wall,
+		Rejects:           s.rejectIfDisksFull,
+		Send:              func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
+		Output:            s.onApplied,
+		Leadership:        s.onLeaderChange,
+		Restored:          s.onSnapshotRestored,
 	})
 	var others service.Cells
 	var sizes func() map[string]uint64

@@ -26,7 +26,8 @@ func TestHolderIdentitiesAreShownOnlyWithPermission(t *testing.T) {
 				holder, waiter, want[0], want[1])
 		}
 	}
-	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})
+	end := &api.EndSessionRequest{Session: mine, Reason: "gone", Force: true}
+	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: end}})
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
 		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).
 			GetLockHistory().GetTenures()

@@ -27,7 +27,7 @@ func TestLockHistoryKeepsLast20HoldersAfterCompaction(t *testing.T) {
 			if i == 24 {
 				a.mustCall(&api.Request{
 					Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{
-						Name: "x", Token: tokens[i], Reason: "it hangs", By: "ann",
+						Name: "x", ForceToken: tokens[i], Reason: "it hangs", By: "ann",
 					}},
 				})
 				break

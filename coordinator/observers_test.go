@@ -242,9 +242,12 @@ func TestElectionObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 				}
 			case 3: // the leader is preempted
 				var l *sdk.Leadership
+				go func(preempted *sdk.Leadership) {
+					<-preempted.Done()
+					_ = preempted.Resign(ctx) // confirms the stop, and returns the loss
+				}(leads)
 				l, err = heir.Campaign(ctx, "e/main", []byte(value), sdk.WithPriority(term%500+1), sdk.WithPreemption())
 				if err == nil {
-					<-leads.Done()
 					leads = l
 				}
 			}

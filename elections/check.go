@@ -45,7 +45,7 @@ func (t *Table) checkElection(n locks.Name, e *Election, now sessions.Time) (cou
 	switch {
 	case e.Name != n || e.lock == nil || e.lock != t.queues.Get(n):
 		return 0, fmt.Errorf("it is known as %q, and its queue is another's", e.Name)
-	case l == nil && (e.lock.Holders() != 0 || e.lock.Delayed() <= now || (e.agingInterval == 0) != (e.Waiting() == 0)):
+	case l == nil && (e.lock.Holders() != 0 || e.lock.Free() || (e.agingInterval == 0) != (e.Waiting() == 0)):
 		return 0, fmt.Errorf("%d lead it, and %d wait with aging interval %d; it is delayed until %d, and now it is %d",
 			e.lock.Holders(), e.Waiting(), e.agingInterval, e.lock.Delayed(), now)
 	case l == nil:

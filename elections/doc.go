@@ -12,9 +12,9 @@
 //  3. The leader may proclaim a new value, which creates a new revision and
 //     leaves the token and the term unchanged.
 //  4. The leader resigns, hands over to a named candidate, is removed by an
-//     operator, is pre-empted, or loses its session. The next leader starts in
-//     the same revision, so that observers see a single change, unless the old
-//     leader had a delay and did not leave voluntarily.
+//     operator, is pre-empted, or loses its session. If it has left voluntarily,
+//     the next leader starts in the same revision, so that observers see a single
+//     change. Otherwise it first keeps its place: see "Delays".
 //
 // # The order of candidates
 //
@@ -28,20 +28,20 @@
 //
 // Pre-emption happens only if a candidate asks for it. Such a candidate, a challenger, replaces a leader of strictly lower
 // requested priority (aging does not count) once the leader has led for its own minimum tenure: 0 to 30 days (default 0). The
-// old tenure ends as transferred, in the same revision in which the new tenure starts. Among several challengers the highest
+// old tenure ends as transferred. Among several challengers the highest
 // requested priority wins, and queue order breaks ties. A candidate that would be pre-empted at the moment of its grant is
 // skipped in favour of the challenger; a minimum tenure prevents that.
 //
-// A leader that is pre-empted or removed continues to act as leader until it finds out, like the holder of a broken lock. The
-// fencing token protects the resource meanwhile. A leader that hands over or resigns knows beforehand.
+// A leader that is pre-empted or removed continues to act as leader until it finds out, like the holder of a broken lock.
+// A leader that hands over or resigns knows beforehand.
 //
 // # Delays
 //
-// The work of a lost leader continues until it is stopped. A candidate can therefore request a delay of up to an hour: if its
-// tenure ends other than by resigning or handing over, the election has no leader for that long. After the delay, the designated
-// successor (a challenger, or a candidate that an operator named) leads if it still waits, and otherwise the first candidate in
-// the queue. As always, a candidate that would be pre-empted at once is skipped. A candidate that does not want to wait never
-// pre-empts a leader that has a delay.
+// The work of a lost leader continues until it is stopped. If a tenure ends other than by resigning or handing over, the election
+// therefore has no leader while the old leader keeps its place as a [locks.LostGrant], which includes its lock delay of up to an
+// hour. Below level 7, only the lock delay applies. Afterwards, the designated successor (a challenger, or a candidate that an
+// operator named) leads if it still waits, and otherwise the first candidate in the queue. As always, a candidate that would be
+// pre-empted at once is skipped. A candidate that does not want to wait never causes such a delay by pre-empting.
 //
 // The end of the tenure is one revision, whose record says when the delay ends, and the start of the next leader is another
 // revision. If no candidate waits at the end of the delay, there is no second revision: the record stays unchanged, and its

@@ -58,13 +58,14 @@ func (e *Election) topChallenger() *Candidate {
 func (e *Election) Record() Record {
 	held := e.lock.Record()
 	r := Record{
-		Term:    e.term,
-		Token:   held.Token,
-		Last:    held.Last,
-		Ended:   len(held.Ended) > 0,
-		Delayed: held.Delayed,
-		Surplus: held.Surplus,
-		Heir:    e.successor,
+		Term:     e.term,
+		Token:    held.Token,
+		Last:     held.Last,
+		Ended:    len(held.Ended) > 0,
+		Delayed:  held.Delayed,
+		Surplus:  held.Surplus,
+		Stopping: held.Stopping,
+		Heir:     e.successor,
 	}
 	if e.unusedTenure.Token > held.Last.Token {
 		found := held.Last

@@ -26,7 +26,7 @@ func (t *Table) Flush(to Sink) {
 	t.queues.Flush(sinkAdapter{t, to})
 	for _, e := range t.changedInStep {
 		e.changedInStep = false
-		if e.leader == nil && e.lock.Delayed() == 0 {
+		if e.lock.Free() {
 			delete(t.byName, e.Name)
 		}
 	}

@@ -23,7 +23,10 @@ type Record struct {
 	// ends.
 	Delayed sessions.Time
 	Surplus sessions.Duration // the part of the delay that is due only to a minimum hold time, which an operator can end
-	Heir    locks.ClaimID     // the candidate that leads after the delay if it still waits; zero means the head of the queue
+	// Stopping is when the last leader gives up its place as a [locks.LostGrant], or 0. It is only for display, because the record
+	// is not rewritten if that happens earlier.
+	Stopping sessions.Time
+	Heir     locks.ClaimID // the candidate that leads after the delay if it still waits; zero means the head of the queue
 }
 
 // Leader describes the current leader in the stored record of an election.
@@ -61,7 +64,7 @@ func (r *Record) unusedTenure() locks.Tenure {
 // closed its session.
 func (r *Record) Disposable(now sessions.Time) bool {
 	ended := r.Predecessor().Ended
-	return r.Leader == nil && r.Delayed <= now && (ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
+	return r.Leader == nil && max(r.Delayed, r.Stopping) <= now && (ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
 }
 
 // Removed reports whether the last term removed the election. The record remains until its history is compacted, so that terms
@@ -130,6 +133,10 @@ func (r *Record) encodeFields() (block []byte) {
 	if r.PassedOn != nil {
 		block = record.AppendField(block, record.PassedOn, r.PassedOn.Append(nil))
 	}
+	block = locks.AppendStopping(block, r.Stopping)
+	if r.Stopping != 0 && r.Delayed == 0 && r.Heir != (locks.ClaimID{}) {
+		block = record.AppendField(block, record.Heir, record.AppendUint(record.AppendUint(nil, r.Heir.Session), r.Heir.Sequence))
+	}
 	return block
 }
 
@@ -142,6 +149,10 @@ func (rec *Record) readField(f record.Field, value *record.Reader) bool {
 	case f == record.PassedOn:
 		found := locks.ReadTenure(value)
 		rec.PassedOn = &found
+	case f == record.Stopping && rec.Leader == nil:
+		rec.Stopping = readTime(value)
+	case f == record.Heir && rec.Stopping != 0:
+		rec.Heir = locks.ClaimID{Session: sessions.ID(value.Uint()), Sequence: sessions.Sequence(value.Uint())}
 	default:
 		return false
 	}

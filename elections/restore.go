@@ -26,6 +26,9 @@ func NewRestorer(t *Table, now sessions.Time, elections int) *Restorer {
 	return &Restorer{t: t, now: now, queues: locks.NewRestorer(t.queues, elections)}
 }
 
+// Lost restores the lost leaderships. Call it before any election is restored.
+func (r *Restorer) Lost(grants []*locks.LostGrant) { r.queues.Lost(grants) }
+
 // Election restores an election from its newest record. Call it in order of election names.
 func (r *Restorer) Election(n locks.Name, data []byte) error {
 	rec, err := ReadRecord(data)
@@ -35,7 +38,10 @@ func (r *Restorer) Election(n locks.Name, data []byte) error {
 	if r.Amend != nil {
 		r.Amend(&rec)
 	}
-	if rec.Leader == nil && rec.Delayed <= r.now {
+	if rec.Delayed <= r.now {
+		rec.Delayed, rec.Surplus = 0, 0
+	}
+	if rec.Leader == nil && rec.Delayed == 0 && !r.queues.HasLost(n) {
 		return nil
 	}
 	if r.t.byName[n] != nil {

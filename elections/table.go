@@ -120,7 +120,7 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 	q.Tenure = max(q.Tenure, q.Min) // no other candidate could lead before the minimum hold time ends
 	c = &Candidate{Election: q.Name, Terms: q.Terms, Stood: at.Now, challengerIndex: -1}
 	c.Claim, err = t.queues.Claim(at, locks.Request{
-		ID: q.ID, Items: []locks.Item{{Name: q.Name}}, Try: q.Try && !e.wouldBePreemptedBy(c, at.Now), Wait: q.Wait,
+		ID: q.ID, Items: []locks.Item{{Name: q.Name}}, Try: q.Try && !t.preemptsAtOnce(at, e, c), Wait: q.Wait,
 		Delay: q.Delay, Min: q.Min, Max: q.Max, Labels: q.Labels, Value: string(q.Value), Rank: rankOf(at.Now, q.Terms),
 	})
 	if err != nil {
@@ -148,14 +148,16 @@ func (t *Table) Campaign(at locks.Step, q Request) (c, preempted *Candidate, err
 
 // Free reports whether a candidate would lead at once.
 func (t *Table) Free(at locks.Step, q *Request) bool {
-	return t.byName[q.Name].wouldBePreemptedBy(&Candidate{Terms: q.Terms}, at.Now) ||
+	return t.preemptsAtOnce(at, t.byName[q.Name], &Candidate{Terms: q.Terms}) ||
 		t.queues.Free(&locks.Request{Items: []locks.Item{{Name: q.Name}}, Labels: q.Labels, Value: string(q.Value)})
 }
 
-// wouldBePreemptedBy reports whether the new candidate c would pre-empt the leader at once.
-func (e *Election) wouldBePreemptedBy(c *Candidate, now sessions.Time) bool {
-	if e == nil || e.leader == nil || e.leader.ClosedUntil(now, locks.Transferred) > now || !c.canPreempt(e.leader) ||
-		e.leader.Began+e.leader.Tenure > now {
+// preemptsAtOnce reports whether the new candidate c would replace the leader of e in this step. e may be nil.
+func (t *Table) preemptsAtOnce(at locks.Step, e *Election, c *Candidate) bool {
+	if e == nil || e.leader == nil || !c.canPreempt(e.leader) || e.leader.Began+e.leader.Tenure > at.Now {
+		return false
+	}
+	if t.queues.ReopensAt(at, e.leader.Claim, locks.Transferred) > at.Now {
 		return false
 	}
 	d := e.topChallenger()

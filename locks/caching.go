@@ -25,6 +25,7 @@ const (
 	grantUnused                            // the claim is being cancelled, and its caller never used the grant
 	soleDelayCause                         // the claim has ended, and its lock delay alone keeps its locks unavailable
 	hasRef                                 // the claim is in its session's claimRefs instead of the linked list
+	handedOver                             // the claim is ending at the request of its holder
 )
 
 // IsCached reports whether the claim holds a cached lock, with a block of tokens. Its client may not be using the lock at the
@@ -81,14 +82,14 @@ func (l *Lock) mayQueueTry() bool {
 	return l.isCached() && (l.tail == nil || l.tail.claim.IsQueuedTry())
 }
 
-// isCached reports whether all holders cache the lock on their clients, and no lock delay is running.
+// isCached reports whether all holders cache the lock on their clients, and the lock has no delay and no lost grant.
 func (l *Lock) isCached() bool {
 	for _, p := range l.holders {
 		if !p.claim.IsCached() {
 			return false
 		}
 	}
-	return len(l.holders) > 0 && l.delayedUntil == 0
+	return len(l.holders) > 0 && l.delayedUntil == 0 && l.lost == nil
 }
 
 // TryTimeoutError returns the "lock is held" rejection for a queued try-lock whose short wait has timed out.

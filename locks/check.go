@@ -83,6 +83,9 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 	if err := t.deadlines.Check(); err != nil {
 		return fmt.Errorf("locks: deadlines: %w", err)
 	}
+	if err := t.lostDeadlines.Check(); err != nil {
+		return fmt.Errorf("locks: lost grants: %w", err)
+	}
 	if err := t.delays.Check(); err != nil {
 		return fmt.Errorf("locks: delays: %w", err)
 	}
@@ -94,8 +97,11 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 	if resized != l.resized || (resized && resize.Capacity != l.capacity) {
 		return fmt.Errorf("capacity %d, resized %v; the table has the resize %+v", l.capacity, l.resized, resize)
 	}
-	var used uint32
-	weight, permits := 0, int32(0)
+	permits, err := t.checkLost(l, now)
+	if err != nil {
+		return err
+	}
+	used, weight := uint32(0), 0
 	count := func(p *claimPart) error {
 		if p.item.Mode == Permits {
 			permits++

@@ -13,7 +13,8 @@
 //     claim, or the end of a delay.
 //  3. The grant gets the next fencing token from the cell-wide counter.
 //  4. The grant ends: it is released, cancelled or broken, or its session ends.
-//     The next claim is granted in the same step.
+//     After a release, the next claim is granted in the same step. Otherwise
+//     the grant first keeps its place as a [LostGrant].
 //
 // A claim can instead request any one of its locks. It then waits in all of their queues, is granted the first lock that is free
 // while the claim heads that queue, and leaves the other queues in the same step. If one step frees several locks, they are

@@ -17,7 +17,8 @@ func (l *Lock) Append(b []byte, owners Owners) []byte {
 	for _, p := range l.holders {
 		b = p.append(b, owners)
 	}
-	return record.AppendBlock(l.appendHistory(b), AppendSurplus(nil, sessions.Duration(l.minHoldSurplus)))
+	block := AppendStopping(AppendSurplus(nil, sessions.Duration(l.minHoldSurplus)), l.stoppingUntil())
+	return record.AppendBlock(l.appendHistory(b), block)
 }
 
 // appendHistory encodes the lock's newest token, delay and ended tenures, which is the whole record except for the holders.
@@ -147,7 +148,7 @@ func ReadRecord(data []byte) (Record, error) {
 // Read decodes data into rec like ReadRecord, and reuses the memory of rec's slices.
 func (rec *Record) Read(data []byte) error {
 	r := record.NewReader(data)
-	rec.Holders, rec.Ended, rec.Apart, rec.Surplus, rec.Resized = rec.Holders[:0], rec.Ended[:0], 0, 0, 0
+	rec.Holders, rec.Ended, rec.Apart, rec.Surplus, rec.Resized, rec.Stopping = rec.Holders[:0], rec.Ended[:0], 0, 0, 0, 0
 	v := r.Byte()
 	if v == resizedVersion {
 		rec.readResizedPrefix(r)
@@ -159,10 +160,15 @@ func (rec *Record) Read(data []byte) error {
 		rec.readHistory(r)
 		if r.Len() > 0 {
 			r.Block(func(f record.Field, value *record.Reader) bool {
-				if f == record.DelaySurplus {
+				switch f {
+				case record.DelaySurplus:
 					rec.Surplus = ReadSurplus(value, rec.Delayed)
+				case record.Stopping:
+					rec.Stopping = readDuration(value)
+				default:
+					return false
 				}
-				return f == record.DelaySurplus
+				return true
 			})
 		}
 	case countedVersion:

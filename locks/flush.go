@@ -24,7 +24,7 @@ func (t *Table) Flush(to Sink) {
 		to.Lock(l)
 		l.changed = false
 		l.endedTenures, l.lastEndedThisStep = nil, false
-		l.historyLoaded = !l.free()
+		l.historyLoaded = !l.Free()
 	}
 	for _, c := range t.queued {
 		c.acceptedThisStep = false
@@ -91,7 +91,7 @@ func (t *Table) reportChangedNames() {
 func (c *Claim) markStale() {
 	for i := range c.parts {
 		l := c.parts[i].lock
-		l.historyLoaded = !l.free()
+		l.historyLoaded = !l.Free()
 	}
 }
 

@@ -56,28 +56,28 @@ func (t *Table) startHoldTimer(at Step, c *Claim) {
 	}
 }
 
-// ClosedUntil returns the earliest time at which another claim can be granted if c ends now for the given reason. This is the
-// later of the end of the lock delay and the end of the minimum hold time, and may be in the past.
-func (c *Claim) ClosedUntil(now sessions.Time, why EndReason) (until sessions.Time) {
-	if why != Released {
-		until = now + c.Delay
-	}
+// closedUntil returns until when all of c's locks are delayed if c ends in this step for the given reason. This is the later of the
+// end of the lock delay and the end of the minimum hold time, and may be in the past.
+func (c *Claim) closedUntil(at Step, why EndReason) (until sessions.Time) {
+	until = c.lockDelayEnd(at, why)
 	if c.Hold != nil && why != Broken {
 		until = max(until, c.Hold.Began+c.Hold.Min)
 	}
 	return until
 }
 
-// lockDelayEnd returns when the lock delay ends if the claim ends now for the given reason. Without a delay it returns now.
-func (c *Claim) lockDelayEnd(now sessions.Time, why EndReason) sessions.Time {
-	if why == Released {
-		return now
+// lockDelayEnd returns when the lock delay ends if the claim ends in this step for the given reason. It returns the present if there is
+// no delay, or if a [LostGrant] provides the delay.
+func (c *Claim) lockDelayEnd(at Step, why EndReason) sessions.Time {
+	if why == Released || at.KeepsLost {
+		return at.Now
 	}
-	return now + c.Delay
+	return at.Now + c.Delay
 }
 
-// Waive clears the claim's lock delay and minimum hold time, so that another claim can be granted as soon as this claim ends.
+// Waive lets another claim be granted as soon as this claim ends, because its holder gives it up.
 func (c *Claim) Waive() {
+	c.flags |= handedOver
 	c.Delay = 0
 	if c.Hold != nil {
 		c.Hold.Min = 0

@@ -103,14 +103,15 @@ type Holder struct {
 
 // Record is the stored state of a lock. Every change of the holders writes a new version.
 type Record struct {
-	Holders []Holder // in the order in which they were granted
-	Apart   int      // number of holders that are stored in separate rows and were not read with the record
-	Token   Token    // the newest fencing token granted for the lock
-	Resized uint32   // the capacity of a held semaphore that was resized, which replaces Holder.Capacity; otherwise 0
-	Delayed sessions.Time
-	Surplus sessions.Duration // the part of the delay that is due only to a minimum hold time, which an operator can end
-	Last    Tenure            // the tenure that ended last, except for unused grants
-	Ended   []Tenure          // the tenures that ended at the revision of this record
+	Holders  []Holder // in the order in which they were granted
+	Apart    int      // number of holders that are stored in separate rows and were not read with the record
+	Token    Token    // the newest fencing token granted for the lock
+	Resized  uint32   // the capacity of a held semaphore that was resized, which replaces Holder.Capacity; otherwise 0
+	Delayed  sessions.Time
+	Surplus  sessions.Duration // the part of the delay that is due only to a minimum hold time, which an operator can end
+	Stopping sessions.Time     // in a lock without holders, when its last [LostGrant] gives up its place; only for display
+	Last     Tenure            // the tenure that ended last, except for unused grants
+	Ended    []Tenure          // the tenures that ended at the revision of this record
 }
 
 // Free reports whether the lock has no holders.
@@ -125,13 +126,14 @@ type Lock struct {
 	head, tail       *claimPart     // the wait queue
 	positions        *positionIndex // index of a long queue, built on first use
 	waiterCount      int32          // length of the wait queue
-	permitClaims     int32          // how many holders and waiters request semaphore permits
+	permitClaims     int32          // how many holders, lost grants and waiters request semaphore permits
 	heldBytes        int32          // total size of the holders' labels and values
 	unwrittenHolders int32          // how many of the newest holders have no row of their own yet; see WriteHolderRows
 	newestToken      Token          // the newest fencing token granted for this lock
 	lastTenure       Tenure
 
 	delayedUntil sessions.Time // end of the lock delay, during which no claim is granted; 0 for no delay
+	lost         *lostPlaces   // nil unless a lost grant keeps a place
 
 	endedTenures []Tenure      // tenures that ended in this step, except lastTenure if lastEndedThisStep is set
 	inlineHolder [1]*claimPart // backing array of holders, which avoids an allocation for a single holder
@@ -202,12 +204,12 @@ func (l *Lock) Holding(f func(c *Claim, item Item) bool) {
 	}
 }
 
-// admits reports whether a claim for the item could hold the lock now, given the current holders and any lock delay.
+// admits reports whether a claim for the item could hold the lock now, given the holders, the lost grants and any lock delay.
 func (l *Lock) admits(it Item, weight int) bool {
 	if l.delayedUntil != 0 {
 		return false
 	}
-	return l.compatibleWithHolders(it, weight)
+	return l.compatibleWithHolders(it, weight) && l.compatibleWithLost(it)
 }
 
 // compatibleWithHolders reports whether a claim for the item could share the lock with the current holders. It ignores the lock
@@ -363,22 +365,23 @@ func (l *Lock) findHolder(t Token) (at int, ok bool) {
 	})
 }
 
-// free reports whether the lock has neither holders nor a delay. The record of a free lock is needed only until its history is
+// Free reports whether the lock has no holder, lost grant or delay. The record of a free lock is needed only until its history is
 // compacted.
-func (l *Lock) free() bool { return len(l.holders) == 0 && l.delayedUntil == 0 }
+func (l *Lock) Free() bool { return len(l.holders) == 0 && l.delayedUntil == 0 && l.lost == nil }
 
 // idle reports whether the lock is free and has no waiters, so that the table can drop it.
-func (l *Lock) idle() bool { return l.free() && l.head == nil }
+func (l *Lock) idle() bool { return l.Free() && l.head == nil }
 
 // Record returns the current state of the lock as a Record.
 func (l *Lock) Record() Record {
 	r := Record{
-		Token:   l.newestToken,
-		Resized: l.resizedCapacity(),
-		Delayed: l.delayedUntil,
-		Surplus: sessions.Duration(l.minHoldSurplus),
-		Last:    l.lastTenure,
-		Ended:   slices.Collect(l.tenuresEndedThisStep),
+		Token:    l.newestToken,
+		Resized:  l.resizedCapacity(),
+		Delayed:  l.delayedUntil,
+		Surplus:  sessions.Duration(l.minHoldSurplus),
+		Stopping: l.stoppingUntil(),
+		Last:     l.lastTenure,
+		Ended:    slices.Collect(l.tenuresEndedThisStep),
 	}
 	for _, p := range l.holders {
 		r.Holders = append(r.Holders, p.holderRecord())

@@ -81,7 +81,7 @@ func (s *blockerSearch) visit(p *claimPart) (found bool) {
 		s.addClaim(p.claim)
 	}
 	s.add(l.head)
-	if l.multiLockWaiters == 0 && l.delayedUntil == 0 { // the first waiter waits for the holders, and so do all others
+	if l.multiLockWaiters == 0 && l.delayedUntil == 0 && l.lost == nil { // the first waiter waits for the holders, and so do all others
 		return false
 	}
 	ahead := p.prev

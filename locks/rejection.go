@@ -48,9 +48,9 @@ func (t *Table) checkRequest(q Request, yields bool) error {
 		return &Rejection{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.ClaimsOfSession),
 			Message: fmt.Sprintf("session %d has %d claims, which is the limit", q.ID.Session, n)}
 	}
-	if t.claimCount() >= t.limits.Claims {
-		return &Rejection{Err: ErrTooMany, Number: uint64(t.claimCount()), Limit: uint64(t.limits.Claims),
-			Message: fmt.Sprintf("the cell has %d claims, which is the limit", t.claimCount())}
+	if n := t.claimCount() + t.lostDeadlines.Len(); n >= t.limits.Claims {
+		return &Rejection{Err: ErrTooMany, Number: uint64(n), Limit: uint64(t.limits.Claims),
+			Message: fmt.Sprintf("the cell has %d claims, which is the limit", n)}
 	}
 	for _, it := range q.Items {
 		l := t.Get(it.Name)

@@ -238,6 +238,13 @@ func (t *Table) ForgetResize(n Name) error {
 			depends = depends || l.Effective(it) != it
 			return !depends
 		}
+		if l.lost != nil {
+			depends = l.usedPermits+l.lost.permits > l.capacity
+		}
+		for _, g := range l.Lost() {
+			it, _ := g.Item(n)
+			check(nil, it)
+		}
 		l.Holding(check)
 		l.Waiters(check)
 		if depends {

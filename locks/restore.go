@@ -14,6 +14,9 @@ type Restorer struct {
 	waiters []*Claim
 	rec     Record // decoding buffer, reused for every record
 
+	lost      []*LostGrant
+	lostNames map[Name]bool // the locks in which a lost grant keeps a place
+
 	gracePeriods  map[*Claim]gracePeriod // the grace periods of the restored waiters
 	locksWithRows []*Lock                // locks whose holders are stored in separate rows
 
@@ -29,6 +32,19 @@ func NewRestorer(t *Table, locks int) *Restorer {
 	return &Restorer{t: t, held: make([]*Claim, 0, locks), gracePeriods: map[*Claim]gracePeriod{}}
 }
 
+// Lost restores the lost grants. Call it before any lock is restored.
+func (r *Restorer) Lost(grants []*LostGrant) {
+	r.lost, r.lostNames = grants, map[Name]bool{}
+	for _, g := range grants {
+		for _, it := range g.Items {
+			r.lostNames[it.Name] = true
+		}
+	}
+}
+
+// HasLost reports whether a lost grant keeps a place in a lock.
+func (r *Restorer) HasLost(n Name) bool { return r.lostNames[n] }
+
 // Lock restores a lock from its newest record. Call it in order of lock names.
 func (r *Restorer) Lock(n Name, data []byte) error {
 	if err := r.rec.Read(data); err != nil {
@@ -40,7 +56,7 @@ func (r *Restorer) Lock(n Name, data []byte) error {
 
 // Record restores a lock from an already decoded record. The caller may reuse rec afterwards.
 func (r *Restorer) Record(n Name, rec *Record) {
-	if (rec.Free() && rec.Delayed == 0) || r.restoreParked(n, rec) {
+	if !r.HasLost(n) && ((rec.Free() && rec.Delayed == 0) || r.restoreParked(n, rec)) {
 		return
 	}
 	l := r.t.newStoredLock(n, rec)
@@ -163,6 +179,12 @@ func (r *Restorer) Finish(order uint64) error {
 			return fmt.Errorf("lock %q has %d rows of holders, its record counts %d",
 				l.Name, len(l.holders), len(l.holders)-int(l.unwrittenHolders))
 		}
+	}
+	for _, g := range r.lost {
+		if i := slices.IndexFunc(g.Items, func(it Item) bool { return t.byName[it.Name] == nil }); i >= 0 {
+			return fmt.Errorf("lost grant %d keeps a place in lock %q, which has no record", g.Token, g.Items[i].Name)
+		}
+		t.addLost(g)
 	}
 	slices.SortStableFunc(r.waiters, func(a, b *Claim) int { return cmp.Compare(a.Rank, b.Rank) })
 	for _, c := range r.waiters {

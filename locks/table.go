@@ -21,6 +21,9 @@ type Step struct {
 	Note     *Note  // left by the operator who requested the step; may be nil
 	Ceiling  Token  // the highest token that a block of tokens may contain
 	Level5   bool   // enables the level 5 features: overtaking blocked waiters, grace periods and delay surpluses
+
+	KeepsLost bool // a grant that ends without a release becomes a [LostGrant]; new in level 7
+	Force     bool // with KeepsLost: the grants that this step ends keep their places only for their lock delays
 }
 
 // Table holds all locks that are held, awaited or delayed.
@@ -45,6 +48,7 @@ type Table struct {
 
 	claimIndex                  // all claims, by ID and by session
 	parking                     // the locks that exist only as their records
+	lostIndex                   // the grants that have ended and keep their places
 	nestedClaims                // the claims whose callers hold other grants
 	byName       map[Name]*Lock // lacks the parked locks, so look a lock up with Get
 	lastOrder    uint64         // Claim.Order of the most recently accepted claim
@@ -85,15 +89,19 @@ type (
 	}
 )
 
+func (a claimDeadlineKey) before(b claimDeadlineKey) bool {
+	return a.at < b.at || (a.at == b.at && a.order < b.order)
+}
+
 // NewTable returns an empty table that takes fencing tokens from the given counter.
 func NewTable(limits Limits, token *Token) *Table {
 	return &Table{
 		limits: limits, tokenCounter: token,
 		claimIndex: newClaimIndex(), byName: map[Name]*Lock{}, gracePeriods: map[*Claim]gracePeriod{}, minHoldDelays: map[Token][]*Lock{},
-		resizes: map[Name]Resize{},
+		resizes: map[Name]Resize{}, lostIndex: newLostIndex(),
 		deadlines: sessions.NewDeadlines(
 			func(c *Claim) claimDeadlineKey { return claimDeadlineKey{c.Deadline, c.Order} },
-			func(a, b claimDeadlineKey) bool { return a.at < b.at || (a.at == b.at && a.order < b.order) },
+			claimDeadlineKey.before,
 			func(c *Claim) *int32 { return &c.heapIndex }),
 		delays: sessions.NewDeadlines(
 			func(l *Lock) delayDeadlineKey { return delayDeadlineKey{l.delayedUntil, l.Name} },
@@ -305,8 +313,8 @@ func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used in
 	if t.Observe != nil {
 		t.Observe(at, c, why)
 	}
-	until := c.ClosedUntil(at.Now, why)
-	alone := c.Delay > 0 && until == at.Now+c.Delay
+	until, lost := c.closedUntil(at, why), t.lossOf(at, c, why)
+	alone := !at.KeepsLost && c.Delay > 0 && until == at.Now+c.Delay
 	for i := range c.parts {
 		l := c.parts[i].lock
 		l.removeHolder(&c.parts[i])
@@ -322,7 +330,7 @@ func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used in
 		if until > at.Now && until > l.delayedUntil {
 			t.setDelay(l, until)
 			if at.Level5 && c.parts[i].item.Mode == Exclusive {
-				t.setSurplus(l, until-c.lockDelayEnd(at.Now, why))
+				t.setSurplus(l, until-c.lockDelayEnd(at, why))
 			}
 		}
 		t.markChanged(l)
@@ -330,6 +338,10 @@ func (t *Table) endGrantWithUsedTokens(at Step, c *Claim, why EndReason, used in
 	}
 	if alone {
 		c.flags |= soleDelayCause
+	}
+	if lost != nil {
+		t.addLost(lost)
+		t.storeLost(lost, false)
 	}
 	t.remove(c)
 }
@@ -426,11 +438,11 @@ func (t *Table) Release(at Step, id sessions.ID, n Name, token Token) (*Claim, e
 }
 
 // Transfer ends the grant from and hands its lock to the waiter to, regardless of queue position. Both claims must be exclusive
-// claims for that single lock. If the ended grant leaves a lock delay, the waiter keeps waiting, and [Table.Next] chooses the
-// holder when the delay ends.
+// claims for that single lock. If the ended grant keeps its place or leaves a delay, the waiter keeps waiting, and [Table.Next]
+// chooses the holder later.
 func (t *Table) Transfer(at Step, from, to *Claim) {
 	t.endGrant(at, from, Transferred)
-	if from.parts[0].lock.delayedUntil == 0 {
+	if from.parts[0].lock.Free() {
 		t.grantWaiter(at, to)
 	}
 	t.grantEligible(at)
@@ -500,7 +512,7 @@ func (t *Table) EndSession(at Step, id sessions.ID, why EndReason, items int) {
 	t.grantEligible(at)
 }
 
-// Due returns the earliest deadline of any claim or lock delay. ok is false if there is none.
+// Due returns the earliest deadline of any claim, lock delay or lost grant. ok is false if there is none.
 func (t *Table) Due() (due sessions.Time, ok bool) {
 	if c, some := t.deadlines.First(); some {
 		due, ok = c.Deadline, true
@@ -508,12 +520,20 @@ func (t *Table) Due() (due sessions.Time, ok bool) {
 	if l, some := t.delays.First(); some && (!ok || l.delayedUntil < due) {
 		due, ok = l.delayedUntil, true
 	}
+	if g, some := t.lostDeadlines.First(); some && (!ok || g.Until() < due) {
+		due, ok = g.Until(), true
+	}
 	return due, ok
 }
 
-// Expire handles the single earliest deadline: a lock delay ends, a waiting claim times out, or a grant reaches its maximum hold
-// time.
+// Expire handles the single earliest deadline: a lost grant gives up its place, a lock delay ends, a waiting claim times out, or a
+// grant reaches its maximum hold time.
 func (t *Table) Expire(at Step) (undelayed *Lock, timedOut *Claim) {
+	due, _ := t.Due()
+	if g, some := t.lostDeadlines.First(); some && g.Until() == due {
+		t.ConfirmStop(at, g)
+		return t.byName[g.Items[0].Name], nil
+	}
 	c, wait := t.deadlines.First()
 	l, delay := t.delays.First()
 	if delay && (!wait || l.delayedUntil <= c.Deadline) {

@@ -29,7 +29,7 @@ func (t *Table) Lease(nonce Nonce, wanted ID, ttl Duration, now Time, revision u
 	if s := t.FindByNonce(nonce); s != nil {
 		return s, nil
 	}
-	if wanted != 0 && (wanted <= t.lastOpenedID || t.byID[wanted] != nil) {
+	if wanted != 0 && (!t.Reusable(wanted) || t.byID[wanted] != nil) {
 		return nil, fmt.Errorf("session %d: %w: choose another one", wanted, ErrExists)
 	}
 	if err := t.checkCapacity(); err != nil {
@@ -55,7 +55,12 @@ func (t *Table) nextLeaseID() ID {
 }
 
 // Reusable reports whether a lease can get an ID that an earlier session had.
-func (t *Table) Reusable(id ID) bool { return id > t.lastOpenedID }
+func (t *Table) Reusable(id ID) bool { return id > t.lastOpenedID || id <= t.start }
+
+// StartAbove makes the table assign only IDs above start. Clients can still choose lower IDs for leases.
+func (t *Table) StartAbove(start ID) {
+	t.start, t.lastID, t.lastOpenedID = start, max(t.lastID, start), max(t.lastOpenedID, start)
+}
 
 // Renew replaces the TTL and the labels of a session, and restarts the TTL. The deadline may become earlier.
 func (t *Table) Renew(id ID, ttl Duration, labels Labels, now Time) {

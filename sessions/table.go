@@ -28,6 +28,7 @@ type Table struct {
 
 	lastID       ID // the current value of the ID counter
 	lastOpenedID ID // the newest ID assigned by Open; clients may choose only higher lease IDs
+	start        ID // see StartAbove
 	byID         map[ID]*Session
 	byNonce      map[Nonce]*Session
 	deadlines    *Deadlines[expiryKey, *Session]

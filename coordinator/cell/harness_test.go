@@ -74,7 +74,7 @@ func newEmptyCluster(t *testing.T, n int, change func(*Config)) *cluster {
 // newCluster returns a cluster at the oldest feature level that nodes write.
 func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	c := newEmptyCluster(t, n, change)
-	c.commitEntries((&machine.Header{Level: machine.Writable}).Append(nil))
+	c.commitEntries((&machine.Header{Level: machine.Newest, Millis: 1}).Append(nil))
 	return c
 }
 

@@ -13,7 +13,7 @@ import (
 // newClusterAtLevel returns a cluster whose last entry has a feature level that this binary only replays.
 func newClusterAtLevel(t *testing.T, level machine.Level) *cluster {
 	c := newEmptyCluster(t, 3, nil)
-	c.commitEntries((&machine.Header{Level: level}).Append(nil))
+	c.commitEntries((&machine.Header{Level: level, Millis: 1}).Append(nil))
 	return c
 }
 

@@ -19,7 +19,10 @@ func (m *Machine) applyEntry(data []byte) error {
 		return asLevelError(err)
 	}
 	m.useDigests, m.inheritSessionLabels, m.lostHolderMayEndDelay = m.header.Digests, m.header.ClaimLabels, m.header.Losses
-	m.level5LockRules = m.header.LockRules
+	m.level5LockRules, m.keepsLostGrants = m.header.LockRules, m.header.rules >= lostGrantRules
+	if m.header.StartsCounters && m.IsNew() {
+		m.startCounters(m.header.Millis)
+	}
 	if m.header.KeepZooKeeperAddresses {
 		m.keepZooKeeperAddresses()
 	}
@@ -66,10 +69,11 @@ func (m *Machine) advanceTime(h *Header) {
 		at, waits := m.nextDeadline()
 		switch {
 		case s != nil && s.Deadline <= m.now && (!waits || s.Deadline <= at):
-			m.endSession(s, locks.Expired, "", nil)
+			m.endSession(s, sessionEnd{why: locks.Expired})
 		case waits && at <= m.now:
 			m.expireNext()
 		default:
+			m.endingSessions.startDueCleanups()
 			m.continueSessionCleanup(m.cleanupBudget(h.Elapsed))
 			return
 		}

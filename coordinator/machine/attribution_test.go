@@ -130,7 +130,7 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 		token := x.applyOp("", &Acquire{
 			Request: Request{session, sessions.Sequence(i + 1), 0}, Items: []locks.Item{{Name: "production"}},
 		}).Claim.Token
-		x.applyOp("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42"})
+		x.applyOp("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42", Force: true})
 	}
 	deletes("team-a/cron", 30) // another identity of the same team
 	deletes("k8s/team-a/cron", 30)
@@ -143,7 +143,7 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 		newest = e.Number
 		return true
 	})
-	for who, n := range map[string]int{"team-a/oncall break": 3, "team-c/cron delete": 3} {
+	for who, n := range map[string]int{"team-a/oncall force-break": 3, "team-c/cron delete": 3} {
 		if of[who] != n {
 			t.Errorf("the audit log has %d events of %q, want all %d", of[who], who, n)
 		}

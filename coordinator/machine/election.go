@@ -112,9 +112,10 @@ func (g *grantTables) recreateElections() {
 }
 
 // rebuildElections reconstructs the election table from the rows of the store.
-func (g *grantTables) rebuildElections(order uint64) (err error) {
+func (g *grantTables) rebuildElections(order uint64, lost []*locks.LostGrant) (err error) {
 	restorer := elections.NewRestorer(g.elections, g.now, int(g.store.Len(store.Elections)))
 	restorer.Amend = g.applyMinHoldBreak
+	restorer.Lost(lost)
 	g.store.Visit(store.Query{Space: store.Elections, End: store.Everything}, func(rec store.Record) bool {
 		err = restorer.Election(locks.Name(strings.Clone(rec.Key)), []byte(rec.Value))
 		return err == nil
@@ -140,6 +141,7 @@ type ElectionView struct {
 	Create   uint64             // revision at which the election's record was created
 	Mod      uint64             // revision of the record's latest change
 	Preempt  sessions.Time      // when the leader will be preempted unless something changes; 0 if never
+	Lost     *locks.LostGrant   // the former leader, if it keeps its place
 	Waiting  int                // the number of waiting candidates
 	Standing []WaitingCandidate // the first waiting candidates, in queue order
 }
@@ -166,8 +168,12 @@ func (g *grantTables) ElectionOf(rec store.Record, candidates int) (v ElectionVi
 	v, ok = ReadElection(rec)
 	g.applyMinHoldBreak(&v.Record)
 	e := g.elections.Get(v.Name)
+	v.Record.Stopping = 0
 	if !ok || e == nil {
 		return v, ok
+	}
+	for _, lost := range e.Lost() {
+		v.Lost, v.Record.Stopping = lost, lost.Until()
 	}
 	v.Waiting = e.Waiting()
 	if at, ok := e.Preemption(); ok {

@@ -37,7 +37,8 @@ func (w *entryGenerator) drawElectionOp() Op {
 	case 0:
 		return &Proclaim{Leadership: as, Value: make([]byte, w.drawInt(200, "size"))}
 	case 1:
-		return &Resign{Leadership: as, Reason: "stuck", Ended: w.drawEnded(), Unhealthy: w.level >= 6 && w.drawInt(2, "unhealthy") == 0}
+		unhealthy := w.level >= 6 && w.drawInt(2, "unhealthy") == 0
+		return &Resign{Leadership: as, Reason: "stuck", Ended: w.drawEnded(), Unhealthy: unhealthy, Force: w.drawForce()}
 	default:
 		return &Transfer{Leadership: as, To: w.drawSession(), Reason: "moved"}
 	}

@@ -20,6 +20,8 @@ type grantTables struct {
 	locks         *locks.Table
 	elections     *elections.Table
 	lockRecordBuf locks.Record // reused by loadFreeLock
+
+	endedSession func(sessions.ID) locks.HolderSession // describes a session that has ended and still has grants
 }
 
 func newGrantTables(s *commandState) *grantTables {
@@ -27,6 +29,7 @@ func newGrantTables(s *commandState) *grantTables {
 	g := &grantTables{commandState: s, locks: locks.NewTable(l, &s.lastToken), elections: elections.NewTable(l, &s.lastToken)}
 	g.locks.Recall, g.elections.Recall = g.loadFreeLock, g.loadElectionRecord
 	g.locks.EnableParking(g.storedLockRecord, max(0, s.limits.AwakeLocks))
+	g.trackLostGrants()
 	return g
 }
 
@@ -53,16 +56,22 @@ func (g *grantTables) loadFreeLock(n locks.Name) (locks.Token, locks.Tenure) {
 // and leaders share one new revision.
 func (g *grantTables) inRevision(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.wallMillis)
-	f(locks.Step{
-		Now:      g.now,
-		Revision: g.store.Revision() + 1,
-		Millis:   g.wallMillis,
-		Ceiling:  cachedTokenCeiling(g.level5LockRules, g.wallMillis),
-		Level5:   g.level5LockRules,
-	})
+	f(g.nextStep())
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()
+}
+
+// nextStep returns the context of a step that begins now.
+func (g *grantTables) nextStep() locks.Step {
+	return locks.Step{
+		Now:       g.now,
+		Revision:  g.store.Revision() + 1,
+		Millis:    g.wallMillis,
+		Ceiling:   cachedTokenCeiling(g.level5LockRules, g.wallMillis),
+		Level5:    g.level5LockRules,
+		KeepsLost: g.keepsLostGrants,
+	}
 }
 
 // hasSetValue reports whether the holder of a grant has set a value. It relies on the fact that nothing else changes a lock's
@@ -203,7 +212,7 @@ func (g *grantTables) expireNext() {
 	case c == nil:
 	case c.IsQueuedTry():
 		p := claimErrorReply(g.locks.TryTimeoutError(c))
-		p.Revision = g.store.Revision()
+		p.Revision, p.Awaited = g.store.Revision(), awaitedBy(kindAcquire, c)
 		g.notifyClaimEnded(kindAcquire, c, p)
 	default:
 		g.notifyExpired(kindAcquire, c, "the claim was not granted before its wait ended")
@@ -212,11 +221,15 @@ func (g *grantTables) expireNext() {
 
 // notifyExpired tells a session that its claim has reached its wait timeout or its maximum hold time.
 func (g *grantTables) notifyExpired(kind byte, c *locks.Claim, what string) {
-	p := Reply{Code: WaitTimedOut, Message: what, Revision: g.store.Revision()}
+	p := Reply{Code: WaitTimedOut, Message: what, Revision: g.store.Revision(), Awaited: awaitedBy(kind, c)}
 	if c.Granted() {
 		p = Reply{Code: ClaimExpired, Revision: p.Revision, Token: c.Token}
 	}
 	g.notifyClaimEnded(kind, c, p)
+}
+
+func awaitedBy(kind byte, c *locks.Claim) Awaited {
+	return Awaited{Election: kind == kindCampaign, Names: c.Names(nil)}
 }
 
 // waitingClaims returns the waiting claims and candidates of the given sessions for which pick returns true.
@@ -272,8 +285,13 @@ func (g *grantTables) countClaims(id sessions.ID) (held, waiting int) {
 }
 
 // rebuild reconstructs the lock and election tables from the rows of the store.
-func (g *grantTables) rebuild(newest idCounters) (err error) {
+func (g *grantTables) rebuild(newest idCounters) error {
+	lostLocks, lostLeaderships, err := g.readLostGrants()
+	if err != nil {
+		return err
+	}
 	restorer := locks.NewRestorer(g.locks, int(g.store.Len(store.Locks)))
+	restorer.Lost(lostLocks)
 	if err := g.restoreResizes(restorer); err != nil {
 		return err
 	}
@@ -299,7 +317,7 @@ func (g *grantTables) rebuild(newest idCounters) (err error) {
 	if err := restorer.Finish(newest.lastClaimOrder); err != nil {
 		return err
 	}
-	return g.rebuildElections(newest.lastCandidateOrder)
+	return g.rebuildElections(newest.lastCandidateOrder, lostLeaderships)
 }
 
 // Locks returns the lock table. The caller must not modify it.

@@ -39,8 +39,10 @@ type Header struct {
 	RecordOperators bool
 	// KeepZooKeeperAddresses is set in the entry that upgrades an existing cell to level 5: see [Machine.ZooKeeperAddresses].
 	KeepZooKeeperAddresses bool
+	// StartsCounters makes a cell that has applied no entry yet start its tokens and session IDs at the [Watermark]; new in level 7.
+	StartsCounters bool
 
-	// rules selects the behavior of an entry from level 6 on, where 0 is written as newestRules. It is 0 below level 6.
+	// rules selects the behavior of an entry from level 6 on, where 0 is written as the level's newest number. It is 0 below level 6.
 	rules rulesNumber
 }
 
@@ -53,9 +55,18 @@ type rulesNumber uint8
 const (
 	firstRules      rulesNumber = iota + 1 // all rules of level 5
 	earlyNonceRules                        // a nonce from a clock that is ahead is remembered: see [usedNonces.rememberEarly]
+	lostGrantRules                         // a grant that its holder did not release keeps its place: see [locks.LostGrant]
 
-	newestRules rulesNumber = iota // what this binary writes
+	newestRules rulesNumber = iota
 )
+
+// newestRulesOf returns the highest rules number of a level, which is what this binary writes.
+func newestRulesOf(l Level) rulesNumber {
+	if l < lostGrantLevel {
+		return earlyNonceRules
+	}
+	return newestRules
+}
 
 // KeepAlive is one keep-alive in an entry's header. Number increases with each keep-alive of the session.
 type KeepAlive struct {
@@ -116,7 +127,10 @@ func (h Header) appendFields(block []byte) []byte {
 		}
 	}
 	if hasRules {
-		block = record.AppendField(block, record.RulesNumber, []byte{byte(cmp.Or(h.rules, newestRules))})
+		block = record.AppendField(block, record.RulesNumber, []byte{byte(cmp.Or(h.rules, newestRulesOf(h.Level)))})
+	}
+	if h.StartsCounters {
+		block = record.AppendField(block, record.CountersStart, "")
 	}
 	return block
 }
@@ -126,7 +140,10 @@ func (h *Header) readField(f record.Field, value *record.Reader) bool {
 	known := false
 	if f == record.RulesNumber {
 		h.rules = rulesNumber(value.Byte())
-		known = h.rules >= firstRules && h.rules <= newestRules
+		known = h.rules >= firstRules && h.rules <= newestRulesOf(h.Level)
+	}
+	if f == record.CountersStart {
+		h.StartsCounters, known = true, true
 	}
 	for _, flag := range h.flags() {
 		known = known || flag.field == f

@@ -11,10 +11,10 @@ import (
 
 func TestEntryHeaderFlagsImpliedByFeatureLevelAreDecodedButNotEncoded(t *testing.T) {
 	want := Header{
-		Level: 6, Corrects: true, rules: newestRules,
+		Level: Newest, Corrects: true, rules: newestRules,
 		Digests: true, ClaimLabels: true, Losses: true, LockRules: true, Summarize: true, RecordOperators: true,
 	}
-	encoded := (&Header{Level: 6, Corrects: true}).Append(nil)
+	encoded := (&Header{Level: Newest, Corrects: true}).Append(nil)
 	got, _, err := ReadHeader(encoded)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("ReadHeader = %+v, error %v, want %+v and no error", got, err, want)
@@ -34,10 +34,14 @@ func TestApplyRejectsEntryWithUnknownSemanticsVersion(t *testing.T) {
 		defer m.Commit()
 		return m.Apply(1, 1, entry)
 	}
-	if err := apply(6, newestRules); err != nil {
+	if err := apply(Newest, newestRules); err != nil {
 		t.Fatal(err)
 	}
-	for name, err := range map[string]error{"newer rules": apply(6, newestRules+1), "rules at level 5": apply(5, firstRules)} {
+	for name, err := range map[string]error{
+		"newer rules":                     apply(Newest, newestRules+1),
+		"the rules of level 7 at level 6": apply(6, lostGrantRules),
+		"rules at level 5":                apply(5, firstRules),
+	} {
 		if !errors.Is(err, ErrLevel) || !errors.Is(err, record.ErrField) {
 			t.Errorf("%s: Apply returned the error %v, want one that wraps ErrLevel and record.ErrField", name, err)
 		}

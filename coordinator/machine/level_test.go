@@ -65,7 +65,7 @@ const closedRules rulesNumber = 2
 const openLevel = closedLevel + 1
 
 // openTables lists the row tables that are new in the open level.
-const openTables = ""
+const openTables = "x"
 
 // TestReleasedFeatureLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
 func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {

@@ -98,6 +98,7 @@ func assembleMachine(s *commandState, rows *store.Store) *Machine {
 		endingSessions: &endingSessions{commandState: s},
 		auditLog:       &auditLog{commandState: s, eventsBySender: &auditShare{}},
 	}
+	m.grantTables.endedSession = m.endingSessions.describe
 	m.directoryState = &directoryState{commandState: s, cells: &Directory{}}
 	m.usedNonces = &usedNonces{commandState: s}
 	m.keyQuotaCounter = &keyQuotaCounter{commandState: s, authority: m.authState}
@@ -113,6 +114,7 @@ func assembleMachine(s *commandState, rows *store.Store) *Machine {
 func (m *Machine) Begin() {
 	m.tx = m.store.Begin()
 	m.level5LockRules = m.level >= 5 // for changes outside the log, such as Renew; each entry's header overrides this
+	m.keepsLostGrants = false        // Renew closes whole locks instead, because their later holders are unknown.
 	clear(m.committedChanges)
 	m.committedChanges = m.committedChanges[:0]
 	m.out.Results, m.out.Events, m.out.Hashes, m.out.Changes = resetSlice(m.out.Results), resetSlice(m.out.Events), m.out.Hashes[:0], nil
@@ -259,6 +261,7 @@ func (m *Machine) rebuild() error {
 		m.store.Resume(m.settings)
 	}
 	m.sessions.RestoreLast(newest.lastSession, newest.lastAssignedSession)
+	m.sessions.StartAbove(sessions.ID(m.countersStart))
 	err = m.eachRow(tableSession, func(id uint64, row []byte) error {
 		err := m.sessions.Restore(sessions.ID(id), row)
 		if err == nil {

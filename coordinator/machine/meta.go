@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"encoding/binary"
+
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/record"
@@ -26,6 +28,7 @@ type cellMeta struct {
 	// `default`.
 	maxCellQuota       uint64
 	zooKeeperAddresses Switch // see ZooKeeperAddresses
+	countersStart      uint64 // the watermark at which the cell started its tokens and session IDs, or 0
 }
 
 // idCounters are the last numbers that the session, lock and election tables have issued. They are stored in the metadata row.
@@ -57,6 +60,10 @@ func (m *cellMeta) append(b []byte, c idCounters) []byte {
 		block = record.AppendField(block, record.MaxCellQuota, record.AppendUint(nil, m.maxCellQuota))
 	}
 	block = m.appendZooKeeperAddresses(block)
+	if m.countersStart != 0 {
+		var value [binary.MaxVarintLen64]byte
+		block = record.AppendField(block, record.CountersStart, record.AppendUint(value[:0], m.countersStart))
+	}
 	if s := m.settings; m.Configured() || m.lowMemoryNode != "" || c.lastSession != c.lastAssignedSession || len(block) > 0 {
 		b = record.AppendUint(b, uint64(s.QuotaBytes))
 		b = record.AppendUint(b, s.KeepRevisions)
@@ -107,6 +114,10 @@ func (m *cellMeta) readField(f record.Field, value *record.Reader) bool {
 		m.zooKeeperAddresses = Switch(value.Byte())
 		return true
 	}
+	if f == record.CountersStart && m.level >= 7 {
+		m.countersStart = value.Uint()
+		return true
+	}
 	return m.wallTime.readField(f, value)
 }
 
@@ -126,6 +137,9 @@ func (m *cellMeta) raiseLevel(l Level) {
 func (m *cellMeta) currentTime() rbac.Moment {
 	return rbac.Moment{Now: int64(m.now), Millis: m.wallMillis}
 }
+
+// IsNew reports whether the cell has applied no entry of a leader yet, and was not restored from a backup.
+func (m *cellMeta) IsNew() bool { return m.maxWallMillis == 0 }
 
 // Applied returns the index and term of the last entry applied.
 func (m *cellMeta) Applied() (index, term uint64) { return m.index, m.term }

@@ -195,7 +195,8 @@ func TestRetriedRequestsTakeEffectExactlyOnce(t *testing.T) {
 			}
 			before, token := visibleState(r.m), r.m.Token()
 			p := applyAlone(rt, r.m, again)
-			if visibleState(r.m) != before || r.m.Token() != token {
+			confirmed := p.WithoutSession // A confirmation outlives its session, and so its sequence numbers.
+			if !confirmed && (visibleState(r.m) != before || r.m.Token() != token) {
 				rt.Fatalf("the retry of %T %+v left token %d and the state\n%s\nwant the unchanged token %d and state\n%s",
 					again, again, r.m.Token(), visibleState(r.m), token, before)
 			}
@@ -235,6 +236,9 @@ func (s sequenceUses) checkReply(t *rapid.T, m *Machine, op Op, p Reply, l Level
 	p.Audit = nil // A retry adds no audit event.
 	// A transaction gets the same code if it names another session that is missing, but then it has used its number.
 	absent := p.Code == SessionNotFound && m.Sessions().Get(id.Session) == nil
+	if p.WithoutSession && m.Sessions().Get(id.Session) == nil {
+		return
+	}
 	if id.Sequence == 0 || absent || p.Code == SequenceTooOld { // The first copy may precede its session.
 		return
 	}

@@ -167,7 +167,7 @@ func (a *quotaUsage) checkCandidacyQuota(q *elections.Request) (Reply, bool) {
 	if !a.mayBeLimited(q.ID.Session) {
 		return Reply{}, false
 	}
-	return a.checkHoldOrWaitQuota(q.ID.Session, 1, a.grants.elections.Free(locks.Step{Now: a.grants.now}, q), q.Try)
+	return a.checkHoldOrWaitQuota(q.ID.Session, 1, a.grants.elections.Free(a.grants.nextStep(), q), q.Try)
 }
 
 func (a *quotaUsage) checkHoldOrWaitQuota(id sessions.ID, items int, free, try bool) (Reply, bool) {

@@ -56,7 +56,7 @@ func (w *entryGenerator) drawInt(n int, what string) int {
 func (w *entryGenerator) drawHeader() Header {
 	w.now += int64(w.drawInt(3, "millis")) * 40
 	if w.drawInt(40, "rise") == 0 {
-		w.level = max(w.level, []Level{w.maxLevel, 4, 5}[w.drawInt(3, "level")])
+		w.level = max(w.level, min(w.maxLevel, []Level{w.maxLevel, 4, 5, 6}[w.drawInt(4, "level")]))
 	}
 	h := Header{
 		Level:           w.level,
@@ -71,6 +71,7 @@ func (w *entryGenerator) drawHeader() Header {
 		w.now = max(0, w.now+int64(w.drawInt(40, "by")-20)*1000)
 	}
 	h.Millis, h.KeepZooKeeperAddresses = w.now, w.level >= 5 && w.drawInt(30, "upgraded") == 0
+	h.StartsCounters = w.level >= 7 && w.drawInt(10, "new") == 0
 	if w.drawInt(3, "tick") == 0 {
 		h.Elapsed = sessions.Duration(w.drawInt(12, "elapsed")) * 50 * sessions.Millisecond
 	}
@@ -198,6 +199,7 @@ func (w *entryGenerator) drawNewOp() Op {
 			Why:     []locks.EndReason{locks.Closed, locks.Ended}[w.drawInt(2, "why")],
 			Reason:  "x",
 			By:      w.drawOperator(),
+			Force:   w.drawForce(),
 		}
 	case k < 11:
 		o := &Acquire{Request: w.drawRequest(w.drawSession()), Try: w.drawInt(4, "try") == 0}
@@ -236,7 +238,7 @@ func (w *entryGenerator) drawNewOp() Op {
 		q := w.drawRequest(w.drawSession())
 		return &Cancel{Request: q, Claim: q.Sequence%7 + 1 + boolSeq(q.Sequence%7+1 == q.Sequence)}
 	case k < 19:
-		o := &Break{Name: "a", Token: 1, Reason: "stuck", By: w.drawOperator()}
+		o := &Break{Name: "a", Token: 1, Reason: "stuck", By: w.drawOperator(), Force: w.drawForce()}
 		if n := len(w.granted); n > 0 {
 			g := w.granted[n-1-w.drawInt(min(n, 4), "grant")]
 			o.Name, o.Token = g.name, g.token
@@ -315,6 +317,9 @@ func (w *entryGenerator) drawHold() Hold {
 
 // drawEnded draws whether the holder reports that its work has ended, which needs level 4.
 func (w *entryGenerator) drawEnded() Ended { return w.level >= 4 && w.drawInt(3, "ended") == 0 }
+
+// drawForce draws whether an operator skips the wait for the holder, which needs level 7.
+func (w *entryGenerator) drawForce() bool { return w.level >= 7 && w.drawInt(3, "force") == 0 }
 
 // drawOperator draws the name of an operator, which needs level 3.
 func (w *entryGenerator) drawOperator() string { return []string{"", "root@host"}[w.drawInt(2, "by")] }

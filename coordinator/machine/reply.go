@@ -109,6 +109,17 @@ type Reply struct {
 	Txn *store.TxnResult
 
 	Audit []AuditEvent // the audit events that the command added; empty for a retry
+
+	// WithoutSession means that the command has confirmed a stop for a session that had ended.
+	WithoutSession bool
+	// Awaited is what a claim was waiting for when it timed out. It is set only in an event.
+	Awaited Awaited
+}
+
+// Awaited names the locks of a claim, or the election of a candidate.
+type Awaited struct {
+	Election bool
+	Names    []locks.Name
 }
 
 // MaxCycleSteps is the largest number of steps of a deadlock cycle that a Reply lists.

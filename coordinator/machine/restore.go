@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc64"
 	"math"
+	"slices"
 
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
@@ -156,8 +157,13 @@ func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 // endAllSessions ends all sessions in one revision.
 func (m *Machine) endAllSessions() {
 	all := m.SessionsAfter(0, math.MaxInt)
+	for _, s := range slices.Clone(m.endingSessions.deferred) {
+		all = append(all, &sessions.Session{ID: s.Session, TTL: max(0, s.Deadline-m.now)})
+		m.endingSessions.startCleanup(s.Session)
+		m.endingSessions.remove(s.Session)
+	}
 	for m.endingSessions.count > 0 { // include the sessions that are still being cleaned up
-		id, _, _ := m.endingSessions.oldest()
+		id := m.endingSessions.oldest().Session
 		all = append(all, &sessions.Session{ID: id})
 		m.endingSessions.remove(id)
 	}

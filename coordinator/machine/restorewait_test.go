@@ -74,7 +74,7 @@ func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
 	for _, want := range []Code{OK, TokenMismatch} {
 		if p := applyAt(t, m, year2027, force); p.Code != want {
 			t.Errorf("the forced break returned code %d, want %d", p.Code, want)
-		} else if m.Locks().Get("a").Delayed() == 0 {
+		} else if len(m.Locks().Get("a").Lost()) == 0 {
 			t.Error("after the forced break the lock has no lock delay, want the holder's delay to remain")
 		}
 	}

@@ -20,6 +20,7 @@ const (
 	tableCandidate  store.Table = 'c'
 	tableBrokenHold store.Table = 'b'
 	tableResize     store.Table = 'z'
+	tableLostGrant  store.Table = 'x'
 
 	tableEndingSession  store.Table = 'e' // endingSessions
 	tableUsedNonce      store.Table = 'n' // usedNonces
@@ -44,6 +45,7 @@ type commandState struct {
 	inheritSessionLabels  bool   // Header.ClaimLabels of the current entry
 	lostHolderMayEndDelay bool   // Header.Losses of the current entry
 	level5LockRules       bool   // Header.LockRules of the current entry
+	keepsLostGrants       bool   // the current entry has at least lostGrantRules
 	operatorIdentity      string // the identity that sent the current command, if the command is audited and Header.RecordOperators is set
 	out                   Output
 	rowBuf                []byte  // reused to encode every row
@@ -70,7 +72,7 @@ func (s *commandState) isDisposable(space store.Space, rec store.Record) bool {
 	switch space {
 	case store.Locks:
 		r, err := locks.ReadRecord([]byte(rec.Value))
-		return err == nil && r.Free() && r.Delayed == 0
+		return err == nil && r.Free() && r.Delayed == 0 && r.Stopping == 0
 	case store.Elections:
 		r, err := elections.ReadRecord([]byte(rec.Value))
 		return err == nil && r.Disposable(s.now)

@@ -63,7 +63,7 @@ func (x *tenureRecorder) endTenure(n locks.Name, p PastTenure, broken bool) {
 	p.Ended = locks.Released
 	if broken {
 		p.Ended, p.Note = locks.Broken, &locks.Note{Reason: "it is late", By: "ann"}
-		p.To = x.applyOp(&Break{Name: n, Token: p.Token, Reason: p.Note.Reason, By: p.Note.By}).Revision
+		p.To = x.applyOp(&Break{Name: n, Token: p.Token, Reason: p.Note.Reason, By: p.Note.By, Force: true}).Revision
 	} else {
 		p.To = x.applyOp(&Release{Request: x.nextRequest(), Name: n, Token: p.Token}).Revision
 	}

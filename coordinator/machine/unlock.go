@@ -23,7 +23,8 @@ const unlockReason = "its key was deleted"
 // and the lock of that key consistent. It is new in level 5.
 //
 // The grants of the sender's own sessions are released. A grant of another identity is broken if Break is set, and
-// otherwise fails the transaction with [Held].
+// otherwise fails the transaction with [Held]. That break is forced. A selected grant that is lost already gives up the rest of its
+// deadline, under the same condition.
 type Unlock struct {
 	Name, End string // a lock or a range of locks, as in a [store.Query]
 	Client    string // selects the exclusive grants whose label "client" has this value
@@ -69,7 +70,8 @@ func (n *Access) addUnlocks(list []Unlock) {
 // selectedGrant is a grant that ends with a transaction.
 type selectedGrant struct {
 	claim           *locks.Claim
-	ofOtherIdentity bool // the grant belongs to an identity other than the sender
+	lost            *locks.LostGrant // set instead of claim if the grant is lost already
+	ofOtherIdentity bool             // the grant belongs to an identity other than the sender
 }
 
 // selectGrants returns the distinct grants that the unlocks select, without changing anything. The Code of the reply is OK
@@ -78,7 +80,7 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 	if len(list) == 0 {
 		return nil, p
 	}
-	visited, seen := 0, map[locks.ClaimID]bool{}
+	visited, seen := 0, map[locks.Token]bool{}
 	for _, u := range list {
 		m.store.Visit(store.Query{Space: store.Locks, Key: u.Name, End: u.End}, func(r store.Record) bool {
 			visited++
@@ -86,17 +88,18 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 				p = Reply{Code: LimitReached, Number: uint64(visited), Limit: store.MaxVisited}
 				return false
 			}
-			c := m.exclusiveGrant(locks.Name(r.Key), u.Client)
-			if c == nil || seen[c.ID] {
+			g, s, token := m.exclusiveGrant(locks.Name(r.Key), u.Client)
+			if token == 0 || seen[token] {
 				return true
 			}
-			switch foreign := m.isForeign(c.ID.Session); {
-			case foreign && !u.Break:
-				p = Reply{Code: Held, Session: c.ID.Session, Token: c.Token}
+			g.ofOtherIdentity = m.isForeign(s.Owner)
+			switch {
+			case g.ofOtherIdentity && !u.Break:
+				p = Reply{Code: Held, Session: s.Session, Token: token}
 			case len(selected) == m.limits.Together:
 				p = Reply{Code: LimitReached, Number: uint64(len(selected) + 1), Limit: uint64(m.limits.Together)}
 			default:
-				selected, seen[c.ID] = append(selected, selectedGrant{c, foreign}), true
+				selected, seen[token] = append(selected, g), true
 			}
 			return p.Code == OK
 		})
@@ -107,24 +110,31 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 	return selected, p
 }
 
-// exclusiveGrant returns the grant of a lock if it is exclusive and its label "client" equals client, and otherwise nil. It
-// ignores a grant that is about to end with its session, so that the lock delay still applies.
-func (m *Machine) exclusiveGrant(name locks.Name, client string) *locks.Claim {
-	l := m.locks.Get(name)
-	if l == nil || l.Holders() != 1 {
-		return nil
+// exclusiveGrant returns the current or lost grant of a lock, with its session and token, if the grant is exclusive and its label
+// "client" equals client. Otherwise the token is 0. It ignores a grant that is about to end with its session, so that the lock delay
+// still applies.
+func (m *Machine) exclusiveGrant(name locks.Name, client string) (selectedGrant, locks.HolderSession, locks.Token) {
+	matches := func(labels sessions.Labels, items []locks.Item) bool {
+		return slices.Contains(labels, sessions.Label{Key: "client", Value: client}) &&
+			!slices.ContainsFunc(items, func(it locks.Item) bool { return it.Mode != locks.Exclusive })
 	}
-	c := l.Holder()
-	if m.sessions.Get(c.ID.Session) == nil || !slices.Contains(c.Labels, sessions.Label{Key: "client", Value: client}) ||
-		slices.ContainsFunc(c.Items(), func(it locks.Item) bool { return it.Mode != locks.Exclusive }) {
-		return nil
+	switch l := m.locks.Get(name); {
+	case l == nil:
+	case l.Holders() == 1:
+		if c := l.Holder(); m.sessions.Get(c.ID.Session) != nil && matches(c.Labels, c.Items()) {
+			return selectedGrant{claim: c}, m.holderSession(c.ID.Session), c.Token
+		}
+	case len(l.Lost()) == 1:
+		if g := l.Lost()[0]; g.Deadline > m.now && matches(g.Labels, g.Items) {
+			return selectedGrant{lost: g}, g.HolderSession, g.Token
+		}
 	}
-	return c
+	return selectedGrant{}, locks.HolderSession{}, 0
 }
 
-// isForeign reports whether an open session belongs to another identity than the sender of the current command.
-func (m *Machine) isForeign(id sessions.ID) bool {
-	owner, sender := m.sessions.Get(id).Owner(), m.auditLog.sender
+// isForeign reports whether the owner of a session is another identity than the sender of the current command.
+func (m *Machine) isForeign(owner string) bool {
+	sender := m.auditLog.sender
 	return m.rights.Mode() == rbac.On && owner != "" && (sender == nil || sender.Identity != owner)
 }
 
@@ -141,11 +151,15 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 		if err != nil || !result.Succeeded {
 			selected = nil
 		}
-		for _, g := range selected { // neither call can fail: each grant is current, and ends once
-			if c := g.claim; g.ofOtherIdentity {
+		at.Force = true
+		for _, g := range selected { // no call can fail: each grant is current, and ends once
+			switch c := g.claim; {
+			case g.lost != nil:
+				m.locks.SkipDeadlines(at, []*locks.LostGrant{g.lost})
+			case g.ofOtherIdentity:
 				at.Note = note
 				_, _ = m.locks.Break(at, c.First(), c.Token)
-			} else {
+			default:
 				at.Note = nil
 				_, _ = m.locks.Release(at, c.ID.Session, c.First(), c.Token+locks.Token(c.Tokens()-1))
 			}
@@ -153,6 +167,10 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 	})
 	for _, g := range selected {
 		c := g.claim
+		if lost := g.lost; lost != nil {
+			m.auditLog.recordIntervention(actionForceBreak, rbac.Locks, lost.Items[0].Name, lost.Session, lost.Token, unlockReason, "")
+			continue
+		}
 		if !g.ofOtherIdentity {
 			m.preventReplay(kindAcquire, c, "was released")
 			continue

@@ -13,12 +13,15 @@ import (
 // NextDue returns the cluster time of the next expiry; ok is false if nothing will expire. The result is at most Now if earlier
 // entries left work unfinished.
 func (m *Machine) NextDue() (at sessions.Time, ok bool) {
-	if m.endingSessions.count > 0 || len(m.keyQuotaCounter.pendingPaths) > 0 {
+	if len(m.keyQuotaCounter.pendingPaths) > 0 {
 		return m.now, true
 	}
 	at, ok = m.nextDeadline()
 	if s := m.sessions.NextToExpire(); s != nil && (!ok || s.Deadline < at) {
-		return s.Deadline, true
+		at, ok = s.Deadline, true
+	}
+	if cleanup, some := m.endingSessions.nextCleanup(); some && (!ok || cleanup < at) {
+		at, ok = cleanup, true
 	}
 	return at, ok
 }

@@ -1,6 +1,9 @@
 package machine
 
-import "github.com/conch-lock/conch/locks"
+import (
+	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
+)
 
 // A restored cell cannot know which tokens, revisions and session IDs were used after its backup, or by other cells that were
 // restored from any backup. Its counters therefore continue at the [Watermark], which depends only on the wall time and rises
@@ -28,6 +31,14 @@ func Watermark(millis int64) uint64 {
 		return 0
 	}
 	return watermarkLead + level4Watermark(millis) + uint64(millis%1000)*watermarkRatePerSec/1000
+}
+
+// startCounters makes a new cell continue its tokens and session IDs at the watermark, so that it repeats none of a cell whose data
+// was lost. Revisions still start at 1, as the clients of etcd and ZooKeeper expect.
+func (s *commandState) startCounters(millis int64) {
+	s.countersStart = min(Watermark(millis), MaxAbove)
+	s.lastToken = max(s.lastToken, locks.Token(s.countersStart))
+	s.sessions.StartAbove(sessions.ID(s.countersStart))
 }
 
 // level4Watermark returns the watermark as feature level 4 defines it, which advances once a second.

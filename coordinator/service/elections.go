@@ -65,12 +65,15 @@ func decodeResign(q *api.ResignRequest) (*machine.Resign, *api.Error) {
 		By:         q.GetBy(),
 		Ended:      machine.Ended(q.GetEnded()),
 		Unhealthy:  q.GetUnhealthy(),
+		Force:      q.GetForce() && q.GetSession() == 0,
 	}, nil
 }
 
 func encodeResign(s *Service, c *Call, p machine.Reply) *api.Response {
 	return &api.Response{
-		Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}},
+		Result: &api.Response_Resign{Resign: &api.ResignResponse{
+			Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c), Stopping: s.stoppingHolderOf(c),
+		}},
 	}
 }
 
@@ -78,8 +81,10 @@ func decodeTransfer(q *api.TransferRequest) (*machine.Transfer, *api.Error) {
 	return &machine.Transfer{Leadership: decodeLeadership(q), To: sessions.ID(q.GetTo()), Reason: q.GetReason(), By: q.GetBy()}, nil
 }
 
-func encodeTransfer(_ *Service, _ *Call, p machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_Transfer{Transfer: &api.TransferResponse{Revision: p.Revision, Token: uint64(p.Token)}}}
+func encodeTransfer(s *Service, c *Call, p machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_Transfer{Transfer: &api.TransferResponse{
+		Revision: p.Revision, Token: uint64(p.Token), Stopping: s.stoppingHolderOf(c),
+	}}}
 }
 
 // showElection responds with an election, its leader, and as many waiting candidates as fit into one response.
@@ -121,7 +126,8 @@ func (in *queryHandler) electionInfo(v *machine.ElectionView, see identityFilter
 	r := &v.Record
 	info := &api.ElectionInfo{
 		Name: string(v.Name), Term: r.Term, Token: uint64(r.Token), Revision: v.Mod, CreateRevision: v.Create,
-		CandidateCount: uint32(v.Waiting), Last: encodePredecessor(r.Last), DelayedMs: millis(r.Delayed - in.machine().Now()),
+		CandidateCount: uint32(v.Waiting), Last: encodePredecessor(r.Last),
+		DelayedMs: millis(max(r.Delayed, r.Stopping) - in.machine().Now()), Stopping: encodeStopping(in.machine(), v.Lost, v.Name, see),
 	}
 	if r.Ended {
 		info.Ended = []*api.Predecessor{info.Last}

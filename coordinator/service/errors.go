@@ -111,6 +111,7 @@ func replyError(m *machine.Machine, p *machine.Reply) *api.Error {
 	switch p.Code {
 	case machine.Held, machine.WaitTimedOut:
 		e.HolderExpiresMs = handleExpiryMillis(m, p.Session, p.Token)
+		addBlocker(e, m, p.Awaited)
 	case machine.NoSpace:
 		switch {
 		case p.Key != "":

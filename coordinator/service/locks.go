@@ -215,8 +215,10 @@ func decodeBreakLock(q *api.BreakLockRequest) (*machine.Break, *api.Error) {
 	}, nil
 }
 
-func encodeBreakLock(_ *Service, _ *Call, p machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_BreakLock{BreakLock: &api.BreakLockResponse{Revision: p.Revision}}}
+func encodeBreakLock(s *Service, c *Call, p machine.Reply) *api.Response {
+	return &api.Response{
+		Result: &api.Response_BreakLock{BreakLock: &api.BreakLockResponse{Revision: p.Revision, Stopping: s.stoppingHolderOf(c)}},
+	}
 }
 
 func decodeResizeSemaphore(q *api.ResizeSemaphoreRequest) (*machine.Resize, *api.Error) {
@@ -250,12 +252,13 @@ func (in *queryHandler) showLock(c *Call, q *api.ShowLockRequest) {
 		info := in.lockInfo(n, lock.Record(), rec.Mod, see)
 		info.WaiterCount = uint32(lock.Waiting())
 		addHandleExpiries(info, m)
+		addStopping(info, m, lock, see)
 		addHolderWaits(info, m.Locks(), in.authorizer.visibleLockFilter(c))
 		lock.Waiters(func(w *locks.Claim, it locks.Item) bool {
 			info.Waiters = append(info.Waiters, in.encodeWaiter(w, it, len(info.Waiters)+1, see))
 			return len(info.Waiters) < MaxShown
 		})
-		if len(info.Holders) == 0 && len(info.Waiters) > 0 {
+		if len(info.Holders)+len(info.Stopping) == 0 && len(info.Waiters) > 0 {
 			info.Mode = info.Waiters[0].Mode
 		}
 		in.reply(c, &api.Response{Result: &api.Response_ShowLock{ShowLock: &api.ShowLockResponse{
@@ -288,7 +291,7 @@ func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int
 func (in *queryHandler) lockInfo(n locks.Name, r locks.Record, mod uint64, see identityFilter) *api.LockInfo {
 	info := &api.LockInfo{
 		Name: string(n), Token: uint64(r.Token), Revision: mod, Last: encodePredecessor(r.Last),
-		DelayedMs: millis(r.Delayed - in.machine().Now()),
+		DelayedMs: millis(max(r.Delayed, r.Stopping) - in.machine().Now()),
 	}
 	for _, h := range r.Holders {
 		info.Mode, info.Capacity = api.Mode(h.Mode), cmp.Or(r.Resized, h.Capacity)
@@ -378,6 +381,7 @@ func (in *queryHandler) encodeListedLock(rec store.Record, see identityFilter) (
 		return nil, false
 	}
 	info := in.lockInfo(locks.Name(rec.Key), lock.Record(), rec.Mod, see)
+	addStopping(info, in.machine(), lock, see)
 	info.WaiterCount = uint32(lock.Waiting())
 	addHandleExpiries(info, in.machine())
 	return info, true

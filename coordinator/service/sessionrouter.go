@@ -233,7 +233,7 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 		e := &list[i]
 		st := a.streams[e.Session]
 		if e.Kind == machine.Alive {
-			a.waits.ackKeepAlives(e, a.machine().Sessions())
+			a.waits.ackKeepAlives(e, a.machine())
 			if st != nil {
 				if len(st.pendingAcks) == 0 {
 					alive = append(alive, st)

@@ -51,11 +51,14 @@ func encodeCloseSession(_ *Service, _ *Call, p machine.Reply) *api.Response {
 }
 
 func decodeEndSession(q *api.EndSessionRequest) (*machine.EndSession, *api.Error) {
-	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Ended, Reason: q.GetReason(), By: q.GetBy()}, nil
+	return &machine.EndSession{
+		Session: sessions.ID(q.GetSession()), Why: locks.Ended, Reason: q.GetReason(), By: q.GetBy(), Force: q.GetForce(),
+	}, nil
 }
 
-func encodeEndSession(_ *Service, _ *Call, p machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_EndSession{EndSession: &api.EndSessionResponse{Revision: p.Revision}}}
+func encodeEndSession(s *Service, c *Call, p machine.Reply) *api.Response {
+	stopping := s.stoppingHolderOfSession(c, c.request.(*machine.EndSession).Session)
+	return &api.Response{Result: &api.Response_EndSession{EndSession: &api.EndSessionResponse{Revision: p.Revision, Stopping: stopping}}}
 }
 
 func (in *queryHandler) showSession(c *Call, q *api.ShowSessionRequest) {

@@ -68,13 +68,13 @@ func (w *unaryWaits) addKeepAlive(now time.Duration, c *Call, list []*api.KeepAl
 }
 
 // ackKeepAlives completes a session's waiting keep-alives up to the number that the event acknowledges.
-func (w *unaryWaits) ackKeepAlives(e *machine.Event, table *sessions.Table) {
+func (w *unaryWaits) ackKeepAlives(e *machine.Event, m *machine.Machine) {
 	list := w.keepAlives[e.Session]
 	if len(list) == 0 {
 		return
 	}
 	heard := &api.KeepAlive{Session: uint64(e.Session), Number: e.Number}
-	if s := table.Get(e.Session); s != nil { // the session may have ended in the same entry
+	if s := m.Sessions().Get(e.Session); s != nil { // the session may have ended in the same entry
 		heard.TtlMs = millis(s.TTL)
 	}
 	kept := list[:0]
@@ -84,6 +84,9 @@ func (w *unaryWaits) ackKeepAlives(e *machine.Event, table *sessions.Table) {
 			continue
 		}
 		b.response.Alive = append(b.response.Alive, heard)
+		if m.HasLost(e.Session) {
+			b.response.Lost = append(b.response.Lost, uint64(e.Session))
+		}
 		b.finishSession(e.Session)
 	}
 	w.setKeepAliveWaits(e.Session, kept)

@@ -105,7 +105,7 @@ func TestOverviewListsRecentlyReleasedLocks(t *testing.T) {
 	at := time.Now().Add(-time.Hour)
 	s.applyOpsAt(at, acquireOp(1, 1, "a/first"), acquireOp(1, 2, "b/second"), acquireOp(1, 3, "a/held"))
 	s.applyOpsAt(at.Add(time.Minute), &machine.Release{Request: machine.Request{Session: 1, Sequence: 4}, Name: "a/first", Token: 1})
-	s.applyOps(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs"})
+	s.applyOps(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs", Force: true})
 	recent := s.nextFrame(Request{View: "overview"}).tables["recent"]
 	if !slices.Equal(recent.keys, []string{"b/second", "a/first"}) {
 		t.Fatalf("the recently released locks are %q, want b/second and a/first", recent.keys)

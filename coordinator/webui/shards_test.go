@@ -54,7 +54,7 @@ func TestShardsWithoutOwnerCauseOneWarning(t *testing.T) {
 	s.applyOpsAt(yesterday(), shardOp(1, 3, 1), shardOp(2, 1, 2))
 	s.expectWarnings(nil)
 
-	s.applyOpsAt(time.Now().Add(-time.Minute), &machine.EndSession{Session: 2, Why: locks.Ended})
+	s.applyOpsAt(time.Now().Add(-time.Minute), &machine.EndSession{Session: 2, Why: locks.Ended, Force: true})
 	s.expectWarnings(nil, "lost orders/2: shard orders/2 has no owner"+hint)
 
 	s.applyOps(shardOp(1, 4, 2))

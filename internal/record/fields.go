@@ -73,6 +73,15 @@ const (
 	Unhealthy Field = 160 // in a resignation or tenure: the leader has failed its health check
 )
 
+// The fields of level 7.
+const (
+	Force         Field = 180 // in an operator's command: do not wait for the holder to confirm its stop
+	Stopping      Field = 181 // in the record of a lock or election: until when a lost grant keeps its place
+	Heir          Field = 182 // in the record of an election with Stopping: the designated successor
+	EndedSession  Field = 183 // in the row of an ended session: its owner, nonce and deadline
+	CountersStart Field = 184 // in a header: start tokens and session IDs at the watermark; in the metadata: that start
+)
+
 // fieldLevels maps each field to the feature level that introduced it. A duplicate field number fails to compile.
 var fieldLevels = [...]uint8{
 	RightsFields: 4,
@@ -131,6 +140,12 @@ var fieldLevels = [...]uint8{
 	RulesNumber: 6,
 
 	Unhealthy: 6,
+
+	Force:         7,
+	Stopping:      7,
+	Heir:          7,
+	EndedSession:  7,
+	CountersStart: 7,
 }
 
 // Level returns the feature level that introduced the field, or 0 if this binary does not know the field.

@@ -126,6 +126,7 @@ func Start(s Spec) (Node, error) {
 		AcceptPlainPeers:   s.AcceptPlainPeers,
 		DialPlainPeers:     s.DialPlainPeers,
 		MaxLevel:           s.MaxLevel,
+		CountersFromClock:  true,
 		Version:            s.Version,
 		Log:                s.Log,
 		LogLevel:           level,
