@@ -2383,7 +2383,10 @@ class Hold {
     return this.#closed;
   }
 
-  /** Returns until when a caller waits: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  /**
+   * Returns until when a caller waits: while the session lives, and while any node responds.
+   * @param {number} began @param {number} minMs
+   */
   #closeDeadline(began, minMs) {
     const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
@@ -3391,7 +3394,10 @@ class Claim {
     await hold.close();
   }
 
-  /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+  /**
+   * Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing.
+   * Call it after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
+   */
   release = async () => {
     try {
       if (this.#hold.endReport) await this.#hold.endReport;

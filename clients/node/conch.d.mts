@@ -403,7 +403,10 @@ declare class Claim {
      * @returns {Promise<void>}
      */
     transfer(to: Candidate | string): Promise<void>;
-    /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+    /**
+     * Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing.
+     * Call it after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
+     */
     release: () => Promise<void>;
     /** Releases the lock at the end of a block with await using. */
     [Symbol.asyncDispose](): Promise<void>;

@@ -117,7 +117,10 @@ export class Claim {
     await hold.close();
   }
 
-  /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
+  /**
+   * Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing.
+   * Call it after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
+   */
   release = async () => {
     try {
       if (this.#hold.endReport) await this.#hold.endReport;

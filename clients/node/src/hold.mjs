@@ -285,7 +285,10 @@ export class Hold {
     return this.#closed;
   }
 
-  /** Returns until when a caller waits: while the session lives, and while any node responds. @param {number} began @param {number} minMs */
+  /**
+   * Returns until when a caller waits: while the session lives, and while any node responds.
+   * @param {number} began @param {number} minMs
+   */
   #closeDeadline(began, minMs) {
     const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
     return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);

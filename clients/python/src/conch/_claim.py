@@ -280,8 +280,10 @@ class Claim(_Claim):
     def release(self, *, token: Optional[int] = None) -> None:
         """Release the lock. Raise Lost if the lock was lost before. A second call does nothing.
 
+        Call release after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
+
         A thread that has called acquire() releases only its own acquisition. Another thread may release for the holder.
-        If that holder is inside a with statement, it finds the lock lost, and the lock is free after the statement or the TTL.
+        If that holder is inside a with statement, it finds the lock lost, and the lock is freed when the statement ends.
         With a token, any thread releases the acquisition that has this fencing token, and no other.
         """
         _complete(self._release(token, _caller(), True))
