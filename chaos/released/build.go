@@ -84,3 +84,18 @@ func (r Release) NeedProgram(t testing.TB) (path string) {
 	skipOrFail(t, err)
 	return path
 }
+
+// NeedUserProgram returns the path of a program that is built from one Go file and the packages of the release, such as its client.
+func (r Release) NeedUserProgram(t testing.TB, file string) (path string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	path = filepath.Join(t.TempDir(), "program")
+	change := overlay.Source{Added: map[string]string{"cmd/userprogram/main.go": string(text)}, Flags: buildFlags(module + "/...")}
+	if err := overlay.Build(t.Context(), r.NeedSource(t), "./cmd/userprogram", path, change); err != nil {
+		t.Fatalf("build %s with the packages of %s: %v", file, r, err)
+	}
+	return path
+}
