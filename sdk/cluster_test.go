@@ -194,6 +194,8 @@ func TestLockValueReachesNextHolder(t *testing.T) {
 		t.Errorf("ShowLock returned %+v and the error %v, want a holder with the value \"row 200\" and no error", info, err)
 	}
 	c.must(client.EndSession(c.ctx, s.ID(), "dead"))
+	<-l.Done()
+	c.must(l.EndDelay(c.ctx))
 	reader := c.mustLock(next, "import", sdk.Shared())
 	if p := reader.Predecessor(); string(p.Value) != "row 200" || p.Ended != sdk.ReasonEnded {
 		t.Errorf("the previous holder has the value %q and the end reason %q, want \"row 200\" and %q", p.Value, p.Ended, sdk.ReasonEnded)

@@ -180,10 +180,9 @@ func TestLeaderLearnsThatAnotherCallerEndedItsLeadership(t *testing.T) {
 		if !strings.Contains(one.Err().Error(), "maintenance") {
 			t.Errorf("the leadership ended with %q, want the reason \"maintenance\"", one.Err())
 		}
+		wantEqual(t, "the token from TransferElection while the old leader is stopping", token, 0)
+		wantError(t, "EndDelay", one.EndDelay(t.Context()), nil)
 		two := <-next
-		if two.Token() != token {
-			t.Errorf("the new leader has token %d, want %d as TransferElection returned", two.Token(), token)
-		}
 		wantError(t, "ResignElection with the wrong token", c.ResignElection(t.Context(), "e", one.Token(), ""), ErrTokenMismatch)
 		wantError(t, "ResignAs with the wrong session", c.ResignAs(t.Context(), "e", a.ID(), two.Token(), ""), ErrNotHolder)
 		wantError(t, "ResignAs with session 0", c.ResignAs(t.Context(), "e", 0, two.Token(), ""), ErrInvalid)

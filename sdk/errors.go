@@ -255,8 +255,15 @@ func (e *Error) Error() string {
 	default:
 		b.WriteString(strings.ToLower(strings.ReplaceAll(string(e.Code), "_", " ")))
 	}
-	if e.Holder != 0 && e.Message == "" { // a message names the holder itself
+	switch {
+	case e.Holder == 0:
+	case e.Code == CodeWaitTimedOut:
+		fmt.Fprintf(&b, ": held by session %d with token %d", e.Holder, e.Token)
+	case e.Message == "": // Any other message names the holder itself.
 		fmt.Fprintf(&b, " by session %d with token %d", e.Holder, e.Token)
+	}
+	if len(e.HolderLabels) > 0 {
+		fmt.Fprintf(&b, " (%s)", formatLabels(e.HolderLabels))
 	}
 	if !e.Since.IsZero() {
 		fmt.Fprintf(&b, ", since %s", e.Since.Format(time.RFC3339))

@@ -35,6 +35,9 @@ type fakeCell struct {
 	expiresSoon      bool   // the credential is about to expire
 	life             uint64 // the cell's incarnation, which hello responses report
 
+	// awaitsHolders makes breakLock, breakLeadership and endSession wait for the holder's stop. Otherwise they are forced.
+	awaitsHolders bool
+
 	dropEvent      func(*api.WatchEvent) bool // selects events to drop from watches
 	eventsPerPart  int                        // the most events in one watch response; 0 sends whole revisions
 	breakAfterPart bool                       // breaks the connection once, after the first part of a revision
@@ -452,13 +455,17 @@ func (f *fakeCell) openOtherSession() uint64 {
 }
 
 func (f *fakeCell) endSession(id SessionID) {
-	f.real.Ask(&api.EndSessionRequest{Session: uint64(id), Reason: "a test"})
+	f.real.Ask(&api.EndSessionRequest{Session: uint64(id), Reason: "a test", Force: !f.awaitsHolders})
 }
 
 // breakLock breaks the grant of a lock.
 func (f *fakeCell) breakLock(name, reason string) {
 	token := f.real.Ask(&api.ShowLockRequest{Name: name}).GetShowLock().GetLock().GetToken()
-	f.real.Ask(&api.BreakLockRequest{Name: name, Token: token, Reason: reason})
+	q := &api.BreakLockRequest{Name: name, Token: token, Reason: reason}
+	if !f.awaitsHolders {
+		q.Token, q.ForceToken = 0, token
+	}
+	f.real.Ask(q)
 }
 
 func (f *fakeCell) leaderToken(name string) uint64 {
@@ -467,7 +474,7 @@ func (f *fakeCell) leaderToken(name string) uint64 {
 
 // breakLeadership ends a leadership as an operator.
 func (f *fakeCell) breakLeadership(name, reason string) {
-	f.real.Ask(&api.ResignRequest{Name: name, Token: f.leaderToken(name), Reason: reason})
+	f.real.Ask(&api.ResignRequest{Name: name, Token: f.leaderToken(name), Reason: reason, Force: !f.awaitsHolders})
 }
 
 // handOver transfers a leadership to another client.

@@ -77,3 +77,12 @@ func mergeLabels(given, more map[string]string) map[string]string {
 	}
 	return out
 }
+
+// formatLabels returns the labels as key=value pairs in the order of their keys.
+func formatLabels(labels map[string]string) string {
+	pairs := make([]string, 0, len(labels))
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		pairs = append(pairs, key+"="+labels[key])
+	}
+	return strings.Join(pairs, " ")
+}

@@ -75,6 +75,7 @@ var pairEndings = []struct {
 	{"break", func(s *pairScenario) {
 		s.runTenure(false, tenureEnding{
 			cause:  func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) },
+			drain:  time.Second,
 			reason: ReasonBroken,
 			err:    ErrBroken,
 		})
@@ -376,15 +377,12 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	got := <-next
 	s.must(got.err)
 
-	// There is one holder at a time, and the holder learns of its loss first unless an operator intervenes. Tokens
-	// increase.
-	if e.reason != ReasonBroken {
-		if got.subjectErr == nil {
-			s.Error("the successor got the lock while the previous holder still reported it as held")
-		}
-		if got.overlap && e.err != ErrHoldExpired {
-			s.Error("the successor got the lock while the previous holder's function was still running")
-		}
+	// There is one holder at a time, and tokens increase.
+	if got.subjectErr == nil {
+		s.Error("the successor got the lock while the previous holder still reported it as held")
+	}
+	if got.overlap {
+		s.Error("the successor got the lock while the previous holder's function was still running")
 	}
 	if got.lock.Token() <= s.newest {
 		s.Errorf("the successor has token %d, want more than %d", got.lock.Token(), s.newest)

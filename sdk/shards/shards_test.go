@@ -39,6 +39,20 @@ func TestWorkersThatStartTogetherStartEachShardOnce(t *testing.T) {
 	})
 }
 
+func TestWorkerJoinsDuringLockDelayOfLostWorker(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		a, _, _ := f.threeWorkers()
+		f.cutOff(a, true)
+		f.expectShares(ttl+time.Second, "b=2 c=2")
+		f.join("d", 6)
+		time.Sleep(time.Second)
+		if joins := strings.Count(f.logged(), "joined as worker"); joins != 4 {
+			t.Errorf("%d workers have joined before the end of the lock delay, want 4", joins)
+		}
+		f.expectShares(lockDelay+time.Second, "b=2 c=2 d=2")
+	})
+}
+
 func TestOnlyShardsOfStoppedWorkerAreReassigned(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		a, _, _ := f.threeWorkers()
