@@ -9,8 +9,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// electionCount is the number of elections. In the last election, candidates preempt each other, so a leader may not know for a
-// while that its tenure has ended.
+// electionCount is the number of elections. In the last election, candidates preempt each other.
 const electionCount = 3
 
 func electionName(i int) locks.Name { return locks.Name("election-" + strconv.Itoa(i)) }
@@ -75,7 +74,7 @@ func (c *client) handleProclaimReply(q sessions.Sequence, p machine.Reply) {
 	if b == nil || b.proclaiming != q {
 		return
 	}
-	if p.Code == machine.NotHolder && !isPreemptible(b.election) {
+	if p.Code == machine.NotHolder && !c.wasTaken(b.token) {
 		c.w.fail(Beliefs, "client %d: its proclamation as leader of %s with token %d was refused: %s", c.id, b.election, b.token, p.Message)
 	}
 	c.afterLocal(randomDuration(c.rng, 0, c.maxHoldTime()/4), b.actAsLeader)
@@ -108,7 +107,7 @@ func (c *client) handleStepDownReply(as machine.Leadership, p machine.Reply) {
 		c.w.cover(transferRefused)
 		c.resign(as.Name, as.Token)
 		return
-	case p.Code == machine.NotHolder && !isPreemptible(as.Name):
+	case p.Code == machine.NotHolder && !c.wasTaken(as.Token):
 		c.w.fail(Beliefs, "client %d: as leader of %s with token %d it was refused: %s", c.id, as.Name, as.Token, p.Message)
 	}
 	if c.withProbability(0.2) { // a late proclamation, which must be refused

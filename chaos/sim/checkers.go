@@ -1,8 +1,11 @@
 package sim
 
 import (
+	"time"
+
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -14,6 +17,7 @@ type checkers struct {
 	tokens       *invariants.TokenChecker
 	holders      *invariants.HolderChecker
 	delays       *invariants.DelayChecker
+	losses       *invariants.LossChecker
 	resizes      *invariants.ResizeChecker
 	elections    *invariants.ElectionChecker
 	keys         *invariants.KeyChecker
@@ -38,6 +42,8 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		keys:         invariants.NewKeyChecker(keyNames[:]),
 		featureLevel: invariants.NewLevelChecker(initialLevel),
 	}
+	c.tokens.StartAbove(locks.Token(machine.Watermark(w.settings.epoch - 24*time.Hour.Milliseconds()))) // The first leader's clock may be wrong.
+	c.losses = invariants.NewLossChecker(c.delays)
 	fifo := invariants.NewFIFOChecker(c.holders)
 	waits := invariants.NewWaitChecker(c.holders)
 	predecessors := invariants.NewPredecessorChecker(c.tokens)
@@ -55,13 +61,14 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		{Permitted, c.auth},
 		{Invariants, c.holders},
 		{Timing, c.delays},
+		{Timing, c.losses},
 		{Invariants, predecessors},
 		{Invariants, c.resizes},
 		{Leaders, c.elections},
-		{Interventions, invariants.NewInterventionChecker()},
+		{Interventions, invariants.NewInterventionChecker(c.losses)},
 		{Specification, c.keys},
 		{Quotas, invariants.NewQuotaChecker(usage)},
-		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Resizes: c.resizes}},
+		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Losses: c.losses, Resizes: c.resizes}},
 		{Timing, invariants.NewRecallChecker(fifo, c.holders)},
 		{Invariants, invariants.StateChecker{}},
 	}

@@ -24,21 +24,25 @@ type client struct {
 	stream           *stream   // the session's stream, or nil
 	abandonedStreams []*stream // closed by the client, but their nodes may still read them
 
-	sessionCount   int // the number of sessions that the client has opened
-	nonce          sessions.Nonce
-	opening        *machine.OpenSession // the request that opens the session
-	first          *pendingRequest      // the claim that the session opens with; nil: none
-	session        sessions.ID
-	ttl            time.Duration
-	deadline       time.Duration   // by its own clock
-	lastKeepAlive  uint64          // the number of the newest keep-alive
-	sent           []time.Duration // when each keep-alive was sent, by the client's clock
-	ackedKeepAlive uint64          // the newest keep-alive that was acknowledged
+	sessionCount int // the number of sessions that the client has opened
+	nonce        sessions.Nonce
+	opening      *machine.OpenSession // the request that opens the session
+	first        *pendingRequest      // the claim that the session opens with; nil: none
+	session      sessions.ID
+	ttl          time.Duration
+	deadline     time.Duration // by its own clock
+	// trustedDeadline counts only the keep-alives of streams that the session was attached to, which report every lost grant.
+	trustedDeadline time.Duration
+	attached        *stream         // the last stream on which the session was attached
+	lastKeepAlive   uint64          // the number of the newest keep-alive
+	sent            []time.Duration // when each keep-alive was sent, by the client's clock
+	ackedKeepAlive  uint64          // the newest keep-alive that was acknowledged
 
 	waiting    sessions.Sequence // the claim that waits, 0 for none
 	items      []locks.Item
 	held       *belief
-	grantCount int // locks that were granted
+	stopping   []*belief // the lost grants under which it still works, also of earlier sessions
+	grantCount int       // locks that were granted
 }
 
 func newClient(w *world, id int) *client {
@@ -72,13 +76,18 @@ func safeDuration(ttl time.Duration) time.Duration { return ttl * 9 / 10 }
 // restartSession abandons the session and its locks, and opens a new session.
 func (c *client) restartSession() {
 	c.w.distance.checkSessionEnd(c)
+	if c.held != nil {
+		c.loseGrant()
+	}
+	c.reserveConfirmations()
 	c.sessionCount++
-	c.session, c.lastKeepAlive, c.ackedKeepAlive, c.waiting, c.held = 0, 0, 0, 0, nil
+	c.session, c.lastKeepAlive, c.ackedKeepAlive, c.waiting, c.attached = 0, 0, 0, 0, nil
 	c.sent = c.sent[:0]
 	c.requests = newRequests(c)
 	binary.BigEndian.PutUint64(c.nonce[:], uint64(c.id)<<32|uint64(c.sessionCount))
 	c.ttl = c.w.settings.sessionTTLs()[c.rng.IntN(4)]
 	c.deadline = c.localTime() + safeDuration(c.ttl)
+	c.trustedDeadline = c.deadline
 	c.w.witness.byNonce[c.nonce] = &openRequest{client: c, safe: c.deadline}
 	c.repeatOpeningLate()
 	c.opening = &machine.OpenSession{Nonce: c.nonce, TTL: uint64(c.ttl / time.Millisecond)}
@@ -193,17 +202,25 @@ func (c *client) ensureStream() *stream {
 	for _, st := range c.abandonedStreams {
 		st.newer = st.newer || st.n == n
 	}
-	if id := c.session; id != 0 {
-		x := c.newCall("attach_session", &api.AttachSessionRequest{Session: uint64(id), Nonce: bytes.Clone(c.nonce[:])},
-			func(r *api.Response) {
-				if c.session == id {
-					c.handleAttachReply(r)
-				}
-			})
-		x.verify = func(*api.Response) { x.recordAttachment(id) }
-		c.stream.send(x)
+	if c.session != 0 {
+		c.attachSession()
 	}
 	return c.stream
+}
+
+func (c *client) attachSession() {
+	id, st := c.session, c.stream
+	x := c.newCall("attach_session", &api.AttachSessionRequest{Session: uint64(id), Nonce: bytes.Clone(c.nonce[:])}, func(r *api.Response) {
+		if c.session != id {
+			return
+		}
+		if r.Error == nil {
+			c.attached = st
+		}
+		c.handleAttachReply(r)
+	})
+	x.verify = func(*api.Response) { x.recordAttachment(id) }
+	st.send(x)
 }
 
 func (c *client) disconnect() {
@@ -239,6 +256,9 @@ func (c *client) handleAttachReply(r *api.Response) {
 		c.sendLastKeepAlive()
 	}
 	a := r.GetAttachSession()
+	for _, e := range a.GetEnded() {
+		c.handleClaimOutcome(e)
+	}
 	for _, x := range a.GetClaims() {
 		if d := claimOf(x); d.Granted {
 			c.handleGrant(d)
@@ -288,8 +308,7 @@ func (c *client) handleClaimOutcome(e *api.ClaimEvent) {
 		c.waiting = 0
 		c.scheduleNextClaim()
 	case c.held != nil && c.held.claim == q:
-		c.held.stopAndEndDelay()
-		c.held = nil
+		c.loseGrant()
 		c.scheduleNextClaim()
 	}
 }
@@ -306,6 +325,11 @@ func (c *client) handleKeepAliveAck(n uint64) {
 	c.ackedKeepAlive = n
 	c.deadline = max(c.deadline, c.sent[n-1]+safeDuration(c.ttl))
 	c.w.witness.lifetimes.recordAck(c.session, c.deadline)
+	if c.attached == c.stream {
+		c.trustedDeadline = c.deadline
+	} else if c.stream != nil && !c.idle {
+		c.attachSession()
+	}
 }
 
 // scheduleNextClaim makes the client's next claim after a short pause.
@@ -313,8 +337,9 @@ func (c *client) scheduleNextClaim() {
 	c.afterLocal(c.w.settings.pace*randomDuration(c.rng, 0, 300*time.Millisecond), c.claimIfIdle)
 }
 
-// closeSession closes the session and opens a new session.
+// closeSession stops all work, closes the session and opens a new session.
 func (c *client) closeSession() {
+	c.held, c.stopping = nil, nil
 	c.submitCommand(&machine.EndSession{Session: c.session, Why: locks.Closed}, ignoreReply)
 	c.restartSession()
 }

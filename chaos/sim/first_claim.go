@@ -29,7 +29,7 @@ func (c *client) drawFirstClaim() {
 		op := &machine.Acquire{Items: []locks.Item{{Name: lockNames[c.rng.IntN(len(lockNames))]}}, Try: try, Wait: wait}
 		c.items, c.first.op, c.first.request = op.Items, op, &op.Request
 	}
-	c.opening.CreatedMillis, c.opening.FirstClaim = uint64(c.w.now/time.Millisecond)+1, c.first.op
+	c.opening.CreatedMillis, c.opening.FirstClaim = uint64(c.w.settings.epoch)+uint64(c.w.now/time.Millisecond)+1, c.first.op
 }
 
 // continueFirstClaim makes the first claim request 1 of the session that has just opened. If p is nil, the node has skipped the

@@ -107,7 +107,9 @@ type jobCaller struct {
 }
 
 // wallTime returns the reading of the caller's wall clock.
-func (c *jobCaller) wallTime() time.Time { return time.UnixMilli(0).UTC().Add(c.w.now + c.off) }
+func (c *jobCaller) wallTime() time.Time {
+	return time.UnixMilli(c.w.settings.epoch).UTC().Add(c.w.now + c.off)
+}
 
 // waitForPeriod waits for the next period by the machine's clock.
 func (c *jobCaller) waitForPeriod() {
@@ -193,7 +195,9 @@ func (c *jobCaller) checkSkipped(last *once.Run) {
 	}
 }
 
-func (j *jobs) trueTime(t time.Duration) time.Time { return time.UnixMilli(0).UTC().Add(t) }
+func (j *jobs) trueTime(t time.Duration) time.Time {
+	return time.UnixMilli(j.w.settings.epoch).UTC().Add(t)
+}
 
 // checkRecordedRun checks a run when its record is written.
 func (j *jobs) checkRecordedRun(value string) {

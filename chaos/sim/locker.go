@@ -13,13 +13,17 @@ import (
 
 // belief is a client's belief that it holds a lock or leads an election.
 type belief struct {
-	by    *client
-	claim sessions.Sequence
-	items []locks.Item
-	token locks.Token // the grant's first token
+	by      *client
+	session sessions.ID
+	claim   sessions.Sequence
+	items   []locks.Item
+	token   locks.Token // the grant's first token
 
 	kept, idle, wanted bool // the lock is cached; no tenure is in progress; the lock was recalled
 	again              int  // the number of tenures that the client started from its cache
+
+	stopsBy      time.Duration     // when the work under a lost grant ends at the latest, by the client's clock
+	confirmation sessions.Sequence // the number with which it confirms its stop after it has left the session
 
 	election    locks.Name        // the election that the client leads, or ""; items has it under a name that no lock has
 	proclaiming sessions.Sequence // its newest proclamation
@@ -146,7 +150,7 @@ func (c *client) handleGrant(g *machine.ClaimState) {
 	if known := c.w.witness.tokens.TokenOf(g.ID); known != g.Token {
 		c.w.fail(Tokens, "client %d received token %d for claim %v, which has token %d", c.id, g.Token, g.ID, known)
 	}
-	b := &belief{by: c, claim: g.ID.Sequence, token: g.Token, kept: g.Cached}
+	b := &belief{by: c, session: c.session, claim: g.ID.Sequence, token: g.Token, kept: g.Cached}
 	for _, it := range c.items {
 		if slices.Contains(g.Names, it.Name) {
 			b.items = append(b.items, it)
@@ -160,12 +164,7 @@ func (c *client) handleGrant(g *machine.ClaimState) {
 	c.held = b
 	c.grantCount++
 	c.w.witness.checkTenureToken(b)
-	for _, other := range c.w.clients { // also those that are paused
-		if o := other.held; other != c && o != nil && other.localTime() < other.deadline && beliefsConflict(b, o) {
-			c.w.fail(Beliefs, "client %d has %v with token %d while client %d believes in it with token %d until %v",
-				c.id, g.Names, g.Token, other.id, o.token, other.clock.trueTime(other.deadline))
-		}
-	}
+	b.checkNoOverlap()
 	most := c.maxHoldTime()
 	if c.w.degraded != nil {
 		most = 100 * time.Millisecond
@@ -189,9 +188,6 @@ func (c *client) maxHoldTime() time.Duration { return min(c.ttl, 5*time.Second) 
 // beliefsConflict reports whether two clients' beliefs contradict each other. HolderChecker adds up the permits of more than two
 // holders.
 func beliefsConflict(a, b *belief) bool {
-	if isPreemptible(a.election) || isBreakable(a.items) {
-		return false
-	}
 	for _, x := range a.items {
 		for _, y := range b.items {
 			if x.Name == y.Name && (x.Mode == locks.Exclusive || y.Mode == locks.Exclusive ||

@@ -118,6 +118,7 @@ func (n *node) start() {
 	if !n.chosen {
 		n.version = n.chooseVersion()
 	}
+	n.pinFounder()
 	n.chosen = false
 	n.boot++
 	n.run++
@@ -142,7 +143,7 @@ func (n *node) start() {
 		Leadership: func(raftnode.NodeID) {},
 		Restored:   func() { n.server.handleRestore() },
 		Floor:      machine.Level(host.Floor()), RaiseFloor: n.raiseFloor, MaxLevel: n.levelLimit(),
-		Members: n.currentMembers,
+		Members: n.currentMembers, CountersFromClock: true,
 	}
 	n.cell = cell.New(config)
 	n.server = newServer(n)
@@ -343,4 +344,6 @@ func (n *node) handleOutput(out machine.Output) {
 }
 
 // wallMillis returns the reading of the node's wall clock.
-func (n *node) wallMillis() int64 { return int64((n.w.now + n.wall) / time.Millisecond) }
+func (n *node) wallMillis() int64 {
+	return n.w.settings.epoch + int64((n.w.now+n.wall)/time.Millisecond)
+}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/chaos/sim/invariants"
 	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
@@ -131,7 +130,7 @@ func (c *client) handleReply(q sessions.Sequence, a *pendingRequest, p machine.R
 			return
 		}
 		c.scheduleNextClaim()
-		if p.Code == machine.NotHolder && o.Name != invariants.BreakableLock {
+		if p.Code == machine.NotHolder && !c.wasTaken(o.Token) {
 			c.w.fail(Beliefs, "client %d: its release of token %d was refused: %s", c.id, o.Token, p.Message)
 		}
 	case *machine.Cancel:

@@ -22,6 +22,7 @@ type runSettings struct {
 	pace    time.Duration // the factor by which clients pause longer than in the busiest runs
 
 	versions VersionMix
+	epoch    int64         // the wall time at which the run begins, in Unix milliseconds
 	release  machine.Level // the level of the released version
 	upgrade  time.Duration // how long a node runs an older version on average before its upgrade
 }
@@ -159,8 +160,14 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 		// These are the limits of a server. One KiB of uncommitted entries per round trip would be a permanent overload.
 		s.tuning.MaxProposal, s.tuning.MaxUncommitted = 2<<20, 64<<20
 	}
+	if s.versions == AllCurrent && s.work&Caching == 0 && rng.IntN(2) == 0 { // A new cell caches no locks in its first minute.
+		s.epoch = presentEpoch
+	}
 	return s
 }
+
+// presentEpoch is a wall time at which a new cell starts its tokens and session IDs at the watermark. At time 0, they start at 1.
+const presentEpoch = 1_790_000_000_000
 
 func randomWork(rng *rand.Rand) Work {
 	var k Work

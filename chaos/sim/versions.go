@@ -103,6 +103,14 @@ func (n *node) chooseVersion() version {
 	return n.version
 }
 
+// pinFounder pins the current version while the cell is new and may have older nodes, as the upgrade guide requires. A new cell
+// otherwise begins at the highest level of its first leader.
+func (n *node) pinFounder() {
+	if n.version == currentVersion && n.w.settings.versions != AllCurrent && n.w.healed == 0 && n.w.witness.machine.IsNew() {
+		n.version = pinnedVersion
+	}
+}
+
 // openDir opens the data directory as the node's version would. If the directory rejects the released version, the current version
 // is started instead, as an operator would do.
 func (n *node) openDir() (*raftnode.Host, error) {

@@ -29,6 +29,9 @@ func requestOf(op machine.Op) (kind string, request any) {
 		}
 		return "open_session", q
 	case *machine.EndSession:
+		if o.Why == locks.Ended {
+			return "end_session", &api.EndSessionRequest{Session: uint64(o.Session), Reason: o.Reason, By: o.By, Force: o.Force}
+		}
 		return "close_session", &api.CloseSessionRequest{Session: uint64(o.Session)}
 	case *machine.Acquire:
 		q := &api.AcquireRequest{
@@ -63,7 +66,11 @@ func requestOf(op machine.Op) (kind string, request any) {
 	case *machine.Cancel:
 		return "cancel_claim", &api.CancelClaimRequest{Session: session, Sequence: sequence, Acked: acked, ClaimSequence: uint64(o.Claim)}
 	case *machine.Break:
-		return "break_lock", &api.BreakLockRequest{Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By}
+		q := &api.BreakLockRequest{Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By}
+		if o.Force {
+			q.Token, q.ForceToken = 0, q.Token
+		}
+		return "break_lock", q
 	case *machine.Resize:
 		return "resize_semaphore", &api.ResizeSemaphoreRequest{Name: string(o.Name), Capacity: o.Capacity, By: o.By}
 	case *machine.Campaign:
@@ -91,6 +98,7 @@ func requestOf(op machine.Op) (kind string, request any) {
 			By:        o.By,
 			Ended:     bool(o.Ended),
 			Unhealthy: o.Unhealthy,
+			Force:     o.Force,
 		}
 	case *machine.Transfer:
 		return "transfer", &api.TransferRequest{
@@ -164,6 +172,8 @@ func replyOf(c *call) (p machine.Reply, err error) {
 		result, p.Txn = x.Txn, &store.TxnResult{Succeeded: x.Txn.Succeeded}
 	case *api.Response_CloseSession:
 		result = x.CloseSession
+	case *api.Response_EndSession:
+		result = x.EndSession
 	case *api.Response_Release:
 		result = x.Release
 	case *api.Response_CancelClaim:

@@ -261,10 +261,10 @@ func (x *witness) checkLeaderGrant(c *client, g *machine.ClaimState) {
 	}
 }
 
-// checkTenureToken checks the token of a tenure that a client starts. It skips elections and the breakable lock, whose clients
-// may not know that they have lost their grant.
+// checkTenureToken checks the token of a tenure that a client starts. It skips elections, and a client that may
+// overlap its successor.
 func (x *witness) checkTenureToken(b *belief) {
-	if b.election == "" && !isBreakable(b.items) {
+	if b.election == "" && b.isWorking() && !b.mayOverlap() {
 		x.w.check(Tokens, x.tokens.CheckTenure(b.items, b.newestToken()))
 	}
 }

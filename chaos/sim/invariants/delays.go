@@ -13,9 +13,11 @@ import (
 
 var electionDelayed = coverage.Register("election delayed after its leader was lost")
 
-// DelayChecker checks that no lock is granted, and no leader is elected, during a lock delay. It must follow HolderChecker.
+// DelayChecker checks that no lock is granted, and no leader is elected, during a lock delay that began below level 7. It must
+// follow HolderChecker.
 type DelayChecker struct {
 	now          sessions.Time // the time of the current entry
+	keepsLost    bool          // LossChecker checks the losses of the current entry
 	delayByClaim map[locks.ClaimID]sessions.Duration
 	delayByToken map[locks.Token]sessions.Duration
 	holders      map[locks.Name]map[locks.Token]bool // the current grants of each lock and election
@@ -39,7 +41,7 @@ func NewDelayChecker() *DelayChecker {
 
 // Check implements [Checker].
 func (c *DelayChecker) Check(e *AppliedEntry) error {
-	c.now = e.Machine.Now()
+	c.now, c.keepsLost = e.Machine.Now(), e.Machine.Level() >= lossLevel
 	for r := range e.validResponses {
 		switch o := r.Op.(type) {
 		case *machine.Acquire:
@@ -72,7 +74,7 @@ func (c *DelayChecker) Check(e *AppliedEntry) error {
 		if err != nil {
 			return fmt.Errorf("%s at revision %d: %w", change.Record.Key, change.Revision(), err)
 		}
-		if r.Delayed != 0 {
+		if r.Delayed != 0 || r.Stopping != 0 {
 			e.cover(electionDelayed)
 		}
 	}
@@ -121,7 +123,7 @@ func (c *DelayChecker) checkElectionRecord(n locks.Name, r elections.Record) err
 // endTenure records the end of a tenure. A lost tenure starts the delay that its claim requested.
 func (c *DelayChecker) endTenure(n locks.Name, t locks.Token, lost bool) {
 	delete(c.holders[n], t)
-	if d := c.delayByToken[t]; d > 0 && lost {
+	if d := c.delayByToken[t]; d > 0 && lost && !c.keepsLost {
 		if c.lostHolders[n] == nil {
 			c.lostHolders[n] = map[locks.Token]sessions.Time{}
 		}

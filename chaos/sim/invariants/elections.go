@@ -56,7 +56,7 @@ func (c *ElectionChecker) Check(e *AppliedEntry) error {
 	for r := range e.validResponses {
 		switch r.Op.(type) {
 		case *machine.Proclaim, *machine.Resign, *machine.Transfer:
-			if !r.isSessionRequest() || !r.succeeded() || r.isRetry {
+			if !r.isSessionRequest() || !r.succeeded() || r.isRetry || r.confirmsStop {
 				continue
 			}
 			if err := checkLeaderRequest(r.Op, r.Reply, e.Output.Changes); err != nil {

@@ -70,7 +70,7 @@ func TestFIFOCheckerLetsLockHolderOvertakeOnlyWaitersThatItBlocks(t *testing.T) 
 		}
 		id := claimNumber(9)
 		accept(id, &machine.Acquire{Under: []locks.Token{test.under}}, "c")
-		waits := f.checkNestedClaims(holders, func(locks.Name) bool { return false })
+		waits := f.checkNestedClaims(holders, func(locks.Item) bool { return false })
 		f.promoteIfPassing(id, holders)
 		if granted := f.checkGrant(id); test.passes {
 			wantViolation(t, name+", waiting", waits)

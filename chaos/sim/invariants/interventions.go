@@ -19,16 +19,19 @@ var (
 	leaderRemoved    = coverage.Register("leadership ended by an operator")
 )
 
-// InterventionChecker checks that an operator's command ends the tenure that it names, and that the holder is notified.
+// InterventionChecker checks that an operator's command ends the tenure that it names, and that the holder is notified. It must
+// follow LossChecker.
 //
 // The locks of a session outlast it if they are removed over several revisions. The end of the session has then notified their holder.
 type InterventionChecker struct {
+	losses      *LossChecker
+	revision    uint64                 // the newest revision of an earlier reply or entry
 	sessionEnds map[sessions.ID]uint64 // the revision at which each session was notified of its end
 }
 
 // NewInterventionChecker returns a checker for a new cell.
-func NewInterventionChecker() *InterventionChecker {
-	return &InterventionChecker{sessionEnds: map[sessions.ID]uint64{}}
+func NewInterventionChecker(losses *LossChecker) *InterventionChecker {
+	return &InterventionChecker{losses: losses, sessionEnds: map[sessions.ID]uint64{}}
 }
 
 // Check implements [Checker].
@@ -40,7 +43,9 @@ func (c *InterventionChecker) Check(e *AppliedEntry) error {
 	}
 	for r := range e.validResponses {
 		t, ok := forcedEndOf(r.Op, e.Machine.Level())
-		if !ok || !r.succeeded() {
+		previous := c.revision
+		c.revision = max(c.revision, r.Reply.Revision)
+		if !ok || !r.succeeded() || c.forcesEndedTenure(r, previous) {
 			continue
 		}
 		if e.Machine.Level() >= 5 {
@@ -52,9 +57,27 @@ func (c *InterventionChecker) Check(e *AppliedEntry) error {
 		if t.note.By != "" {
 			e.cover(operatorRecorded)
 		}
-		e.cover(t.coveredSituation())
+		e.cover(t.coveredSituation(r.Op))
 	}
+	c.revision = e.Machine.Store().Revision()
 	return nil
+}
+
+// forcesEndedTenure reports whether a forced command only ends the wait for a grant that had ended. previous is the revision
+// before the command, as far as it is known.
+func (c *InterventionChecker) forcesEndedTenure(r *Response, previous uint64) bool {
+	var g *trackedGrant
+	switch o := r.Op.(type) {
+	case *machine.Break:
+		if o.Force {
+			g = c.losses.find(o.Token)
+		}
+	case *machine.Resign:
+		if o.Force {
+			g = c.losses.find(o.Token)
+		}
+	}
+	return g != nil && g.lostAt != 0 && (g.lostAt < r.Reply.Revision || g.lostAt <= previous)
 }
 
 // forcedEnd describes the end of a tenure by an operator.
@@ -86,11 +109,11 @@ func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
 }
 
 // coveredSituation returns the situation that this kind of intervention covers.
-func (t forcedEnd) coveredSituation() coverage.Situation {
-	switch {
+func (t forcedEnd) coveredSituation(op machine.Op) coverage.Situation {
+	switch _, isBreak := op.(*machine.Break); {
 	case t.ended == locks.Transferred:
 		return leaderReplaced
-	case t.name == BreakableLock:
+	case isBreak:
 		return lockBroken
 	}
 	return leaderRemoved

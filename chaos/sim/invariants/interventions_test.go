@@ -15,7 +15,7 @@ import (
 func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
-	c := NewInterventionChecker()
+	c := NewInterventionChecker(nil)
 	var index uint64
 	apply := func(ops ...machine.Op) machine.Output {
 		index++
@@ -90,7 +90,7 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 // checkerAfterSessionEnd returns a checker that has seen a session expire at a revision.
 func checkerAfterSessionEnd(t *testing.T, id sessions.ID, revision uint64) *InterventionChecker {
 	t.Helper()
-	c := NewInterventionChecker()
+	c := NewInterventionChecker(nil)
 	end := machine.Event{Kind: machine.SessionOver, Session: id, Why: locks.Expired, Revision: revision}
 	wantNoViolation(t, "a session ends", c.Check(&AppliedEntry{Output: machine.Output{Events: []machine.Event{end}}}))
 	return c

@@ -22,6 +22,9 @@ func NewTokenChecker() *TokenChecker {
 	return &TokenChecker{byClaim: map[locks.ClaimID]locks.Token{}, used: map[locks.Name]newestTokens{}}
 }
 
+// StartAbove makes the checker reject tokens that an earlier cluster may have granted.
+func (c *TokenChecker) StartAbove(t locks.Token) { c.newest = t }
+
 // Check implements [Checker].
 func (c *TokenChecker) Check(e *AppliedEntry) error {
 	for _, g := range e.Grants {

@@ -11,11 +11,12 @@ import (
 var longQueue = coverage.Register("more than 1,000 waiters")
 
 // WakeupChecker checks that no claim keeps waiting when it could be granted. It must follow FIFOChecker, HolderChecker,
-// DelayChecker and ResizeChecker, whose models it reads.
+// DelayChecker, LossChecker and ResizeChecker, whose models it reads.
 type WakeupChecker struct {
 	FIFO    *FIFOChecker
 	Holders *HolderChecker
 	Delays  *DelayChecker
+	Losses  *LossChecker
 	Resizes *ResizeChecker
 }
 
@@ -27,7 +28,9 @@ func (c *WakeupChecker) Check(e *AppliedEntry) error {
 	if err := c.applyCurrentCapacity(); err != nil {
 		return err
 	}
-	delayed := func(n locks.Name) bool { return e.Machine.Done() < c.Delays.delayedUntil[n] }
+	delayed := func(it locks.Item) bool {
+		return e.Machine.Done() < c.Delays.delayedUntil[it.Name] || c.Losses.blocks(it, c.Holders.HoldersOf(it.Name))
+	}
 	if err := c.FIFO.checkQueueHeads(c.Holders.HoldersOf, delayed); err != nil {
 		return err
 	}
@@ -53,14 +56,14 @@ func (c *WakeupChecker) applyCurrentCapacity() error {
 }
 
 // checkQueueHeads returns an error if a claim is at the head of all its queues, and neither holders nor a lock delay prevent its
-// grant. holders lists a lock's holders, and delayed reports whether a lock delay is in effect.
-func (f *FIFOChecker) checkQueueHeads(holders func(locks.Name) []locks.Holder, delayed func(locks.Name) bool) error {
+// grant. holders lists a lock's holders, and delayed reports whether a lock delay or a lost grant is in the way.
+func (f *FIFOChecker) checkQueueHeads(holders func(locks.Name) []locks.Holder, delayed func(locks.Item) bool) error {
 	for name, q := range f.queues {
 		if len(q) == 0 {
 			continue
 		}
 		waits := func(x locks.Item) bool {
-			return f.queues[x.Name][0] != q[0] || delayed(x.Name) || !fitsWithHolders(x, holders(x.Name))
+			return f.queues[x.Name][0] != q[0] || delayed(x) || !fitsWithHolders(x, holders(x.Name))
 		}
 		items := f.open[q[0]]
 		if f.anyOf[q[0]] {
@@ -74,7 +77,7 @@ func (f *FIFOChecker) checkQueueHeads(holders func(locks.Name) []locks.Holder, d
 }
 
 // checkNestedClaims returns an error if a claim waits only for waiters that its own caller blocks.
-func (f *FIFOChecker) checkNestedClaims(holders func(locks.Name) []locks.Holder, delayed func(locks.Name) bool) error {
+func (f *FIFOChecker) checkNestedClaims(holders func(locks.Name) []locks.Holder, delayed func(locks.Item) bool) error {
 	f.pruneGraph()
 	g := waitGraph{f.graphClaims, holders}
 	for _, c := range f.graphClaims {
@@ -82,7 +85,7 @@ func (f *FIFOChecker) checkNestedClaims(holders func(locks.Name) []locks.Holder,
 			continue
 		}
 		decides := func(x locks.Item) bool {
-			return (!delayed(x.Name) && fitsWithHolders(x, holders(x.Name)) && f.mayPass(&g, c, x.Name)) == c.any
+			return (!delayed(x) && fitsWithHolders(x, holders(x.Name)) && f.mayPass(&g, c, x.Name)) == c.any
 		}
 		if slices.ContainsFunc(c.items, decides) == c.any {
 			return fmt.Errorf("claim %v waits for %+v behind claims that wait for its caller's grants %v", c.id, c.items, c.under)

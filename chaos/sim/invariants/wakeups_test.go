@@ -42,8 +42,8 @@ func TestCheckerDetectsWaiterLeftWaitingForAvailableLock(t *testing.T) {
 		for i, items := range c.waiting {
 			f.enqueueClaim(id(i+1), items)
 		}
-		err := f.checkQueueHeads(func(n locks.Name) []locks.Holder { return c.holders[n] }, func(n locks.Name) bool {
-			return n == c.delayed
+		err := f.checkQueueHeads(func(n locks.Name) []locks.Holder { return c.holders[n] }, func(it locks.Item) bool {
+			return it.Name == c.delayed
 		})
 		if c.sound {
 			wantNoViolation(t, name, err)
