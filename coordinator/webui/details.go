@@ -13,7 +13,7 @@ import (
 // lockDetails is the header of a lock's detail view.
 type lockDetails struct {
 	lockRow
-	Found    bool `json:"found"` // the lock has a holder or a waiter
+	Found    bool `json:"found"` // the lock has a holder, a stopping holder or a waiter
 	MayBreak bool `json:"may"`   // the viewer may break the lock
 }
 
@@ -41,10 +41,12 @@ func (p *UI) addLock(f *frame, t *tab) {
 	f.objects["lock"] = lockDetails{row, found, may}
 	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
 	f.tables["holders"], f.tables["queue"] = holders, queue
+	f.tables["stopping"] = &table{}
 	if !found {
 		return
 	}
 	l := c.m.Locks().Get(name)
+	f.tables["stopping"] = c.stoppingTable(name, l.Lost(), q.Rows)
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
 		r := c.holderRow(name, h, item)
 		r.MayBreak, r.Identity, r.Waits = may, c.sessionOwner(t, h), c.holderWaits(t, h)
@@ -78,6 +80,7 @@ func (p *UI) addElection(f *frame, t *tab) {
 	f.objects["election"] = electionDetails{row, found}
 	queue := &table{total: row.Waiting}
 	f.tables["queue"] = queue
+	f.tables["stopping"] = c.stoppingTable(locks.Name(name), c.lostLeaders(name), t.request.Rows)
 	v, _ := c.m.Election(locks.Name(name), t.request.Rows)
 	for _, s := range v.Standing {
 		r := c.waiterRow(s.Claim)

@@ -79,6 +79,8 @@ type lockRow struct {
 	OverdueAt     int64       `json:"long,omitempty"`    // when the current hold becomes unusually long
 	HandleExpiry  int64       `json:"expires,omitempty"` // set only if the first holder is a lock handle
 	Cached        bool        `json:"kept,omitempty"`    // the first holder may cache the lock between uses
+
+	Stopping *stoppingRow `json:"stopping,omitempty"` // the former holder that the lock waits for longest
 }
 
 func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
@@ -107,6 +109,7 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 	if l.Delayed() != 0 {
 		r.DelayedUntil = c.wallMillis(l.Delayed())
 	}
+	r.Stopping = c.longestStopping(l.Lost())
 	r.TypicalHold = c.typicalHoldMillis(&r)
 	r.OverdueAt = warnings.OverdueAt(r.Since, r.TypicalHold)
 	return r, true
@@ -123,6 +126,7 @@ type holderRow struct {
 	SessionExpiry int64     `json:"ends,omitempty"`
 	HandleExpiry  int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
 	MaxHoldUntil  int64     `json:"until,omitempty"`   // end of the maximum hold time
+	TTL           int64     `json:"ttl"`               // the TTL of the holder's session in milliseconds
 	Delay         int64     `json:"delay,omitempty"`   // lock delay in milliseconds
 	OtherLocks    []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
 	MayBreak      bool      `json:"may"`               // the viewer may break the lock
@@ -188,6 +192,9 @@ func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) ho
 		Value:         valueText(h.Value),
 	}
 	r.HandleExpiry = c.handleExpiry(h)
+	if s := c.m.Sessions().Get(h.ID.Session); s != nil {
+		r.TTL = int64(s.TTL / sessions.Millisecond)
+	}
 	if h.Deadline != 0 {
 		r.MaxHoldUntil = c.wallMillis(h.Deadline)
 	}
@@ -231,6 +238,8 @@ type electionRow struct {
 	Waiting      int         `json:"waiting,omitempty"`
 	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
 	MayHandOver  bool        `json:"may"`            // the viewer may transfer the leadership
+
+	Stopping *stoppingRow `json:"stopping,omitempty"` // the former leader, if it keeps its place
 }
 
 type candidate struct {
@@ -257,6 +266,7 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
 			jsonID(v.Record.Token), l.Since, valueText(l.Value)
 	} else {
+		r.Stopping = c.longestStopping(c.lostLeaders(name))
 		r.LeaderLost = c.hasLostLeader(&v.Record)
 		r.Failure, _ = failedterms.ReportedFailure(v.Record.Predecessor())
 		if v.Record.Delayed > c.m.Now() {

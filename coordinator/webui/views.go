@@ -37,10 +37,11 @@ type cellSummary struct {
 	Sessions          int      `json:"sessions"` // -1 if the viewer may not see sessions
 	Bytes             uint64   `json:"bytes"`    // size of the state, rounded up to 0.1 MiB
 	Quota             uint64   `json:"quota"`
-	Loading           bool     `json:"reading,omitempty"` // the lists are not complete yet
-	CompactedRevision jsonID   `json:"kept,omitempty"`    // start of the retained history; set only in the cluster view
-	Restricted        bool     `json:"part,omitempty"`    // only the objects that the viewer may see are shown
-	LocksOmitted      bool     `json:"omitted,omitempty"` // the lists lack some locks without waiters
+	Loading           bool     `json:"reading,omitempty"`    // the lists are not complete yet
+	CompactedRevision jsonID   `json:"kept,omitempty"`       // start of the retained history; set only in the cluster view
+	Restricted        bool     `json:"part,omitempty"`       // only the objects that the viewer may see are shown
+	LocksOmitted      bool     `json:"omitted,omitempty"`    // the lists lack some locks without waiters
+	AwaitsStop        bool     `json:"awaitsStop,omitempty"` // an intervention waits for the holder to stop
 }
 
 // Kinds of objects, in the order of the catalog's collections.
@@ -179,6 +180,7 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		ExposedAddress: s.GetExposed(),
 		SessionsHidden: t.sessionsHidden,
 		LocksOmitted:   c.locks.overflowed,
+		AwaitsStop:     c.m.Level() >= firstStoppingLevel,
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {

@@ -28,7 +28,7 @@ func TestBreakAfterSwitchingCellsAffectsOnlySelectedCell(t *testing.T) {
 		waitUntil(tab, "location.pathname === '/cells/billing/' && document.querySelector('header select')?.value === 'billing'"),
 		clickElement(tab, "[data-table=locks] a"), waitForText(tab, "Held by of-billing"), waitForText(tab, "--cell billing deploy"),
 		clickElement(tab, "[data-break]"), waitForText(tab, "What will happen"),
-		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "while held by of-billing"),
+		confirmDialog(tab, "m"), waitForText(tab, "while held by of-billing"),
 	)
 	if l := w.lockInfo("deploy"); len(l.Holders) != 1 || l.Token != inDefault.Token() {
 		t.Errorf("the lock in cell default has %d holders and token %d, want 1 holder and token %d",

@@ -39,7 +39,7 @@ func TestDialogWorksWhenReopenedImmediatelyAfterCancel(t *testing.T) {
 	tab := w.openTab(0, "#/lock/deploy", desktop)
 	w.runSteps(
 		clickElement(tab, "[data-break]"), reopenDialog(tab), expectUnusedDialog(tab),
-		pressKeys(tab, "Tab", "x", "Tab", "Tab", "Enter"), waitForText(tab, "Lock broken"),
+		confirmDialog(tab, "x"), waitForText(tab, "Lock broken"),
 	)
 }
 
@@ -55,7 +55,7 @@ func TestLateResponseToCancelledDialogDoesNotChangeNextDialog(t *testing.T) {
 	confirmAndReopen := func() error {
 		return runInOrder(
 			script("delete window.pending"),
-			pressKeys(tab, "Tab", "x", "Tab", "Tab", "Enter"), waitUntil(tab, "window.pending"), reopenDialog(tab),
+			confirmDialog(tab, "x"), waitUntil(tab, "window.pending"), reopenDialog(tab),
 		)
 	}
 	const facts = "document.querySelector('dialog dl').innerText" // They include the hold time, so a change shows a redraw.

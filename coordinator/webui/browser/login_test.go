@@ -62,7 +62,7 @@ func TestUIOffersOnlyPermittedActionsAfterLogin(t *testing.T) {
 		waitUntil(tab, "!document.querySelector('[data-break]')"),
 		switchView(tab, "4"), waitForText(tab, "Permission denied"), clickElement(tab, "main button"),
 		login(tab, secret["operator"]), waitForText(tab, "holds deploy"), switchView(tab, "2"), clickElement(tab, "main td a"),
-		pressKeys(tab, "Tab"), clickElement(tab, "[data-break]"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		pressKeys(tab, "Tab"), clickElement(tab, "[data-break]"), confirmDialog(tab, "m"),
 		waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."),
 		clickElement(tab, "#who button"), named(tab, "some-reader", "wrong-horse"), waitForText(tab, "the name or the password is wrong"),
 		named(tab, "some-reader", "right-horse"), waitForText(tab, "some-reader Log out"),

@@ -38,10 +38,11 @@ func TestLockCanBeFoundAndBrokenByKeyboard(t *testing.T) {
 				return tab.eval(fmt.Sprintf("[...document.querySelectorAll('main td a')].find((a) => a.textContent === %q).focus()", name))
 			},
 			pressKeys(tab, "Enter"), waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "1 waiting (longest"),
-			pressKeys(tab, "b"), waitForText(tab, "ci-runner-03 acquires the lock immediately"),
+			pressKeys(tab, "b"), waitForText(tab, "ci-runner-03 acquires the lock when ci-runner-07 confirms its stop"),
 			pressKeys(tab, "Enter"), waitUntil(tab, "document.querySelector('dialog[open]')"), // Enter alone does nothing
 			waitUntil(tab, "document.activeElement.tagName === 'H1'"),
-			pressKeys(tab, "Tab"), pressKeys(tab, strings.Split("job of yesterday hangs", "")...), pressKeys(tab, "Tab", "Tab", "Enter"),
+			pressKeys(tab, "Tab", "Tab"), pressKeys(tab, strings.Split("job of yesterday hangs", "")...),
+			pressKeys(tab, "Tab", "Tab", "Enter"),
 			waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."), waitForText(tab, "Held by ci-runner-03"),
 			waitForText(tab, "job of yesterday hangs"),
 		)
@@ -66,7 +67,7 @@ func TestBreakDialogDoesNotBreakLockWhoseHolderHasChanged(t *testing.T) {
 		clickElement(tab, "[data-break]"), waitForText(tab, "ci-runner-07 also loses stage"),
 		func() error { return held.Unlock(t.Context()) },
 		waitForText(tab, "Held by ci-runner-03"),
-		pressKeys(tab, "Tab", "x", "Tab", "Tab", "Enter"),
+		confirmDialog(tab, "x"),
 		waitForText(tab, "The lock was not broken: ci-runner-07 no longer holds it with this token. ci-runner-03 holds it now"),
 		waitUntil(tab, "document.querySelector('dialog[open]')"),
 	)
@@ -211,7 +212,8 @@ func TestIdleOverviewShowsGettingStartedOrFinishedJobs(t *testing.T) {
 func TestUICanTransferElectionLeadershipAndEndSession(t *testing.T) {
 	w := newUIHarness(t)
 	a, b := w.openSession("db-1"), w.openSession("db-2")
-	if _, err := a.Campaign(t.Context(), "primary", []byte("10.0.0.1:5432"), sdk.WithCandidateLabels(hostLabels("db-1"))); err != nil {
+	leader, err := a.Campaign(t.Context(), "primary", []byte("10.0.0.1:5432"), sdk.WithCandidateLabels(hostLabels("db-1")))
+	if err != nil {
 		t.Fatal(err)
 	}
 	go func() {
@@ -221,10 +223,11 @@ func TestUICanTransferElectionLeadershipAndEndSession(t *testing.T) {
 	tab := w.openTab(2, "#/elections", desktop)
 	w.runSteps(
 		waitForText(tab, "10.0.0.1:5432"), clickElement(tab, "main td button"), waitForText(tab, "db-2 becomes the leader"),
-		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		confirmDialog(tab, "m"),
+		waitForText(tab, "db-1 is stopping (up to"), func() error { <-leader.Done(); return leader.EndDelay(t.Context()) },
 		waitForText(tab, "10.0.0.2:5432"), waitUntil(tab, "!document.querySelector('dialog[open]')"),
 		switchView(tab, "4"), waitForText(tab, fmt.Sprint(b.ID())), clickElement(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
-		waitForText(tab, "leads primary"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		waitForText(tab, "leads primary"), confirmDialog(tab, "m"),
 		waitUntil(tab, fmt.Sprintf("!document.querySelector(\"[aria-label='End session %d']\")", b.ID())),
 	)
 	select {
@@ -280,7 +283,7 @@ func TestInvisibleCharactersAreEscaped(t *testing.T) {
 			return tab.eval("location.hash = '#/lock/' + encodeURIComponent(" + fmt.Sprintf("%q", name) + ")")
 		},
 		waitForText(tab, `Held by prod\u200b`), waitUntil(tab, "document.title.startsWith(String.raw`"+shown+"`)"),
-		pressKeys(tab, "b"), waitForText(tab, " $'"+shown+"' --token"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		pressKeys(tab, "b"), waitForText(tab, " $'"+shown+"' --token"), confirmDialog(tab, "m"),
 		waitForText(tab, "Held by next"),
 		waitUntil(tab, `!/[\u200b\u202e]/.test(document.documentElement.outerHTML)`))
 }

@@ -90,11 +90,19 @@ func TestViewsFitTheirWindow(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		const sessionLink = `document.querySelector('main a[href^="#/session/"]')`
+		if err := runInOrder(visitView(tab, "#/lock/deploy"), waitUntil(tab, sessionLink)); err != nil {
+			t.Fatal(err)
+		}
+		session, err := evalValue[string](tab, sessionLink+".textContent")
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, x := range []struct{ view, title, table string }{
 			{"overview", "Overview", "look"}, {"locks", "Locks", "locks"}, {"lock/" + url.PathEscape(name), name, "queue"},
 			{"elections", "Elections", "elections"}, {"sessions", "Sessions", "sessions"},
 			{"cluster", "Cluster", "nodes"}, {"jobs", "Jobs", "Jobs"},
-			{"election/scheduler", "scheduler", "queue"}, {"session/1", "1", "claims"}, {"host/" + long, long, "sessions"},
+			{"election/scheduler", "scheduler", "queue"}, {"session/" + session, session, "claims"}, {"host/" + long, long, "sessions"},
 			{"job/" + url.PathEscape(failingJob), failingJob, "Runs"},
 		} {
 			if err := runInOrder(

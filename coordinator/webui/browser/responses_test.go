@@ -14,7 +14,7 @@ func TestNonJSONResponseIsNotReportedAsSuccess(t *testing.T) {
 	confirm := func() error {
 		return runInOrder(
 			clickElement(tab, "[data-break]"), waitUntil(tab, "document.activeElement.matches('dialog[open] h1')"),
-			pressKeys(tab, "Tab", "x", "Tab", "Tab", "Enter"),
+			confirmDialog(tab, "x"),
 		)
 	}
 	w.runSteps(waitForText(tab, "ci-runner-07"), func() error {

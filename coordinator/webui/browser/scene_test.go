@@ -71,7 +71,7 @@ type scheduledStep struct {
 
 func (s *demoCluster) applyEntry(at time.Time, elapsed sessions.Duration, ops ...machine.Op) []machine.Reply {
 	s.t.Helper()
-	b := (&machine.Header{Elapsed: elapsed, Millis: at.UnixMilli(), Level: machine.Newest}).Append(nil)
+	b := (&machine.Header{Elapsed: elapsed, Millis: at.UnixMilli(), Level: machine.Newest, StartsCounters: len(s.hosts) == 0}).Append(nil)
 	for i, op := range ops {
 		b = machine.Command{Origin: 1, Request: uint64(i + 1), Op: op}.Append(b)
 	}
@@ -118,7 +118,7 @@ func (s *demoCluster) acquire(at time.Time, x lockScenario, host string) locks.T
 	if x.capacity > 0 {
 		a.Items[0].Mode, a.Items[0].Permits, a.Items[0].Capacity = locks.Permits, 1, x.capacity
 	}
-	a.Labels = sessions.LabelsOf(map[string]string{"host": host, "cmd": x.cmd, "team": x.team, "pid": fmt.Sprint(2000 + 37*id)})
+	a.Labels = sessions.LabelsOf(map[string]string{"host": host, "cmd": x.cmd, "team": x.team, "pid": fmt.Sprint(2000 + 37*(id%100))})
 	return s.applyEntry(at, 0, a)[0].Claim.Token
 }
 
@@ -145,7 +145,7 @@ func (s *demoCluster) scheduleScenario(now time.Time, x lockScenario, chance *ra
 			s.steps = append(s.steps, scheduledStep{end, func() {
 				if x.name == "deploy" && i == 4 {
 					t.Ended, t.Reason, t.By = api.EndReason_END_BROKEN, "runner was rebooted, job gone", "oncall@desk-4"
-					s.applyEntry(end, 0, &machine.Break{Name: locks.Name(x.name), Token: token, Reason: t.Reason, By: t.By})
+					s.applyEntry(end, 0, &machine.Break{Name: locks.Name(x.name), Token: token, Reason: t.Reason, By: t.By, Force: true})
 					return
 				}
 				id := s.hosts[host]

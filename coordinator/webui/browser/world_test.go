@@ -115,13 +115,14 @@ func hostLabels(host string) map[string]string {
 	return map[string]string{"host": host, "cmd": "make release", "team": "platform", "pid": "4711"}
 }
 
-// holdLock acquires a lock for a host.
+// holdLock acquires a lock for a host, which stops at once if it loses the lock.
 func (w *uiHarness) holdLock(host, name string, opts ...sdk.LockOption) *sdk.Lock {
 	w.t.Helper()
 	l, err := w.openSession(host).Lock(w.t.Context(), name, append(opts, sdk.WithLockLabels(hostLabels(host)))...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	context.AfterFunc(l.Context(), func() { _ = l.Unlock(w.t.Context()) }) // This confirms the stop, so the result does not matter.
 	return l
 }
 
@@ -186,6 +187,16 @@ func waitUntil(t *Tab, expression string) func() error {
 }
 func pressKeys(t *Tab, keys ...string) func() error {
 	return func() error { return t.pressKeys(keys...) }
+}
+
+// confirmDialog types a reason into the open dialog, and confirms the dialog with the keyboard.
+func confirmDialog(t *Tab, reason string) func() error {
+	return func() error {
+		if err := t.waitUntil("((field) => { field?.focus(); return field })(document.querySelector('dialog[open] textarea'))"); err != nil {
+			return err
+		}
+		return t.pressKeys(append(strings.Split(reason, ""), "Tab", "Tab", "Enter")...)
+	}
 }
 
 // drawnAfter runs a step that may change the address, and waits until the new view is drawn. The previous view stays on the screen

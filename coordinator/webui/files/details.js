@@ -6,6 +6,7 @@ import { owner } from './links.js';
 import { claimLink, electionTable, lockTable, sessionTable } from './lists.js';
 import { past, queue, title } from './lock.js';
 import { commands, conch, quoted } from './shell.js';
+import { awaitedSentence, stoppingTable } from './stopping.js';
 import { live } from './table.js';
 import { count, lasting, moment } from './words.js';
 
@@ -22,14 +23,14 @@ export function election(v) {
   const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate' : 'candidates'} waiting.` : 'No candidates waiting.';
   return html`${title(v, e.found ? `term ${e.term}` : '')}
     <p class="answer">${e.session ? html`Led by <b>${owner(v, e)}</b> for <b>${lasting(v.now - (e.since ?? 0))}</b>, since ${moment(e.since ?? 0, v.now)}, with fencing token ${e.token}.`
-      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${e.delayed ? ` The lock delay ends in ${lasting(e.delayed - v.now)}.` : ''}`} ${stand}</p>
+      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${awaitedSentence(v, e)}`} ${stand}</p>
     ${e.value ? html`<p class="answer">Value: <code>${e.value}</code></p>` : nothing}
     <p class="answer" role="status">${v.told}</p>
     ${v.acts && e.may && e.session && e.next?.length ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'hand over', election: e })}>Transfer leadership…</button></p>` : nothing}
-    ${e.waiting ? html`<h2>Candidates</h2>${queue(v)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
+    ${stoppingTable(v, 'election', e)}${e.waiting ? html`<h2>Candidates</h2>${queue(v)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
     ${commands(v, [
     ['Watch leader changes', conch(v, 'elections observe', name)], ['Show the history', conch(v, 'elections history', name)],
-    !!e.session && ['Force the leader to resign', conch(v, 'elections resign', name, `--token ${e.token}`)],
+    !!e.session && ['Make the leader resign', conch(v, 'elections resign', name, `--token ${e.token}`)],
   ])}`;
 }
 

@@ -6,6 +6,7 @@ import { unguarded } from './head.js';
 import { electionLink, hostLink, lockLink, owner, sessionLink } from './links.js';
 import { address } from './route.js';
 import { commands, conch } from './shell.js';
+import { awaited } from './stopping.js';
 import { live, pages } from './table.js';
 import { bytes, command, count, date, lasting, took } from './words.js';
 
@@ -17,7 +18,7 @@ export const mode = (l) => (l.capacity ? `${l.used ?? 0} of ${l.capacity} permit
 
 /** Who holds a lock. @param {View} v @param {Lock} l */
 export function holders(v, l) {
-  if (!l.holders) return html`<b class="amber">none${l.delayed ? `, lock delay ends in ${lasting(l.delayed - v.now)}` : ''}</b>`;
+  if (!l.holders) return html`<b class="amber">none${awaited(v, l)}</b>`;
   return html`${owner(v, l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
 }
 
@@ -77,7 +78,7 @@ export const locks = (v) => html`<h1 class="hidden">Locks</h1>${lockTable(v)}${w
 
 /** @param {View} v @param {Election} e */
 const leader = (v, e) => (e.session ? owner(v, e)
-  : html`<b class=${e.lost ? 'amber' : 'quiet'}>none${e.delayed ? `, lock delay ends in ${lasting(e.delayed - v.now)}` : ''}</b>`);
+  : html`<b class=${e.lost ? 'amber' : 'quiet'}>none${awaited(v, e)}</b>`);
 
 /** @param {View} v @returns {Record<string, Column<Election>>} */
 const ofElection = (v) => ({

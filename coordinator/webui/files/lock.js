@@ -6,6 +6,7 @@ import { lockLink, owner, sessionLink } from './links.js';
 import { heldVeryLong, holders, mode } from './lists.js';
 import { address, lists } from './route.js';
 import { commands, conch } from './shell.js';
+import { awaitedSentence, stoppingTable } from './stopping.js';
 import { live, pages, table } from './table.js';
 import { colour, ended, from, to } from './tenures.js';
 import { timeline } from './timeline.js';
@@ -42,7 +43,7 @@ function answer(v, l) {
   const held = v.now - (l.since ?? 0);
   return html`<p class="answer">${l.holders
     ? html`Held by <b>${holders(v, l)}</b>${held < 1000 ? ', just acquired' : html` for <b class=${heldVeryLong(v, l)}>${lasting(held)}</b>, since ${moment(l.since ?? 0, v.now)}`}.`
-    : html`<b>${l.delayed ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${l.delayed ? ` The lock delay ends in ${lasting(l.delayed - v.now)}.` : ''}`}
+    : html`<b>${l.delayed || l.stopping ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${awaitedSentence(v, l)}`}
     ${l.usual ? `Typical hold time: ${took(l.usual)}.` : ''}
     ${l.waiting ? html`<b>${count(l.waiting)}</b> waiting (longest ${lasting(v.now - (l.first ?? 0))}).` : 'No waiters.'}</p>`;
 }
@@ -148,7 +149,7 @@ export function lock(v) {
   if (l?.name !== name) return title(v);
   return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}
     <p class="answer" role="status">${v.told}</p>
-    ${held(v, l)}${l.waiting ? html`<h2>Queue</h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
+    ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting ? html`<h2>Queue</h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
     ${commands(v, [
     ['Watch this lock', conch(v, 'locks watch', name)], ['Show the history', conch(v, 'locks history', name)],
     !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],

@@ -6,24 +6,26 @@ export type Time = number;
 export type Labels = Record<string, string>;
 
 export interface Cell {
-  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean;
+  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean; awaitsStop?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
 export interface Lock {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
   since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
-  expires?: Time;
+  expires?: Time; stopping?: Stopping;
 }
+/** A former holder or leader that keeps its place until it confirms its stop, or at the latest `until`. Force skips the time up to `deadline`. */
+export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; deadline: Time; until: Time }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean }
-export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
 export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }
 export interface Election {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
-  delayed?: Time; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
+  delayed?: Time; stopping?: Stopping; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
 }
 export interface ShardGroup {
   name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
@@ -76,7 +78,7 @@ export interface AuditEvent {
 export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boolean; revision: string }
 
 export interface Rows {
-  locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
+  locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; stopping: Stopping; queue: Waiter; claims: Has; recent: Recent;
   versions: KeyVersion; jobs: Job; runs: JobRun; leaders: Election | ShardGroup;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
@@ -126,6 +128,7 @@ export type Action =
   | { does: 'break'; name: string; holder: Holder; next: string; others: number }
   | { does: 'end'; session: Session }
   | { does: 'hand over'; election: Election }
+  | { does: 'force'; kind: 'lock' | 'election'; name: string; holder: Stopping }
   | { does: 'pause'; job: Job; hours: number }
   /** The action of a view that is loaded on demand, and brings its own dialog. */
   | { does: 'ask'; question: (v: View) => Question };
@@ -137,6 +140,8 @@ export interface Question {
   isReversible?: boolean;
   /** Says where the reason is recorded, if that is not the audit log. */
   reasonNote?: string;
+  /** The label of a box with which the person forces the action. */
+  forceLabel?: string;
   send: (reason: string, by: string) => Promise<unknown>;
 }
 

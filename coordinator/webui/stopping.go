@@ -1,0 +1,58 @@
+package webui
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/conch-lock/conch/locks"
+)
+
+// firstStoppingLevel is the feature level from which a holder that loses its grant keeps its place until it has stopped.
+const firstStoppingLevel = 7
+
+// stoppingRow is a former holder or leader that keeps its place.
+type stoppingRow struct {
+	Session  jsonID      `json:"session"`
+	Token    jsonID      `json:"token"`
+	Labels   briefLabels `json:"labels,omitempty"`
+	Permits  uint32      `json:"permits,omitempty"` // set only in the detail view of a semaphore
+	Heard    int64       `json:"heard"`             // the last keep-alive before the loss
+	Deadline int64       `json:"deadline"`          // force skips the wait up to this time
+	Until    int64       `json:"until"`             // when the place is freed without a confirmation
+}
+
+func (c *catalog) stoppingRow(g *locks.LostGrant) stoppingRow {
+	return stoppingRow{
+		Session: jsonID(g.Session), Token: jsonID(g.Token), Labels: briefLabels(g.Labels),
+		Heard: c.wallMillis(g.Heard), Deadline: c.wallMillis(g.Deadline), Until: c.wallMillis(g.Until()),
+	}
+}
+
+// longestStopping returns the former holder that keeps its place longest, or nil.
+func (c *catalog) longestStopping(lost []*locks.LostGrant) *stoppingRow {
+	if len(lost) == 0 {
+		return nil
+	}
+	return new(c.stoppingRow(slices.MaxFunc(lost, func(a, b *locks.LostGrant) int { return cmp.Compare(a.Until(), b.Until()) })))
+}
+
+// lostLeaders returns the former leaders that keep their place in an election.
+func (c *catalog) lostLeaders(name string) []*locks.LostGrant {
+	if e := c.m.Elections().Get(locks.Name(name)); e != nil {
+		return e.Lost()
+	}
+	return nil
+}
+
+// stoppingTable returns up to limit former holders of a lock or election.
+func (c *catalog) stoppingTable(name locks.Name, lost []*locks.LostGrant, limit int) *table {
+	t := &table{total: len(lost)}
+	for _, g := range lost[:min(len(lost), limit)] {
+		r := c.stoppingRow(g)
+		item, _ := g.Item(name)
+		r.Permits = item.Permits
+		t.add(strconv.FormatUint(uint64(g.Token), 10), r)
+	}
+	return t
+}
