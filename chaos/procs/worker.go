@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -76,7 +77,10 @@ func (s clientSpec) mustYield() bool {
 // runWorkload connects to the cluster and repeats the worker's job until ctx ends.
 func (w *worker) runWorkload(ctx context.Context) {
 	for ctx.Err() == nil {
-		c, err := sdk.Dial(ctx, sdk.Config{Endpoints: w.Endpoints, Name: w.Name, IgnoreLeader: w.Pinned != "", Dial: w.gate.dial})
+		c, err := sdk.Dial(ctx, sdk.Config{
+			Endpoints: w.Endpoints, Name: w.Name, IgnoreLeader: w.Pinned != "", Dial: w.gate.dial,
+			Slog: slog.New(slog.DiscardHandler), // The history has the losses.
+		})
 		if err != nil {
 			recorder.Sleep(ctx, 100*time.Millisecond)
 			continue
