@@ -98,7 +98,6 @@ var (
 	crashedAtFloor           = coverage.Register("crash while a floor was written")
 	floorFailed              = coverage.Register("floor that could not be written")
 	joinedAbove              = coverage.Register("node joined a cell above the released level")
-	notEnabled               = coverage.Register("request refused below its level")
 	requestForbidden         = coverage.Register("request refused for a missing right")
 	identityBarred           = coverage.Register("request of a blocked identity")
 	readForbidden            = coverage.Register("read refused for a missing right")
@@ -137,7 +136,7 @@ func (t *Tally) Add(o *Tally) {
 }
 
 // needOpenLevel lists the situations that need a feature level above the release's.
-var needOpenLevel = []coverage.Situation{directoryRefused, crashedAtFloor, floorFailed, joinedAbove, notEnabled}
+var needOpenLevel = []coverage.Situation{directoryRefused, crashedAtFloor, floorFailed, joinedAbove}
 
 // canOccur reports whether the simulation of this version can reach a situation.
 func canOccur(s coverage.Situation) bool {

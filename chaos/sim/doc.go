@@ -25,6 +25,9 @@
 // and then isolates or pauses the leader, while two clients keep reading from it. [Fault] lists the faults, and [Situation]
 // lists the cases that a long run must cover.
 //
+// Operators break locks, end sessions, and end or transfer leaderships, with and without force. A client that loses a grant works
+// on for a while. It then confirms its stop, confirms it again later, only closes its session, or does nothing.
+//
 // Some runs have a special focus:
 //
 //   - One run in 25 tests corruption ([Corruption]). All nodes stop, one node's files are corrupted, and that node
@@ -35,6 +38,7 @@
 //     reading for seconds, so that their watches fall behind the compacted history.
 //   - In one run in 5, clients cache locks ([Caching]). They take tokens from reserved blocks, and respond to recalls
 //     late or never. Most of their multi-lock claims ask for any one of the locks.
+//   - In half of the runs without older versions and cached locks, tokens and session IDs start at the watermark.
 //   - In one run in 16, replica IDs include an incarnation, as in every cell except default ([Incarnations]). Membership
 //     changes more often. Most new members are former members, which return with a new incarnation and no files
 //     while messages of their earlier incarnation still arrive. Package placementsim tests replica placement.
@@ -83,7 +87,10 @@
 //     request with the same sequence number is rejected (SequenceChecker).
 //   - A session expires only after its client's deadline for every applied keep-alive, and soon after its TTL in a
 //     healthy cell (lifetimeCheck).
-//   - Only one client at a time believes that it holds a lock, or leads an election without preemption (beliefsConflict).
+//   - From level 7 on, a grant that its holder did not release keeps its place until the holder confirms its stop, or until its
+//     deadline and lock delay have passed (LossChecker).
+//   - Only one client at a time works under a lock or leadership, unless an operator has forced the handover. Below level 7,
+//     every intervention and preemption is forced (checkNoOverlap).
 //   - An election has one leader at a time, its terms increase by one, and each leader learns its predecessor.
 //     A leader's new value is stored, and a leader that resigned or handed over no longer leads (ElectionChecker).
 //   - Every transaction follows the specification of the key-value store. Only the end of a session changes keys

@@ -97,7 +97,7 @@ func (c *client) handleReply(q sessions.Sequence, a *pendingRequest, p machine.R
 		c.w.logf("client %d, session %d: %T %d is answered with code %d, claim %v", c.id, c.session, a.op, q, p.Code, p.Claim)
 	}
 	if p.Code == machine.NotEnabled {
-		c.handleNotEnabled(q, a)
+		c.w.fail(Levels, "client %d: a %T that the released version knows was refused for its level", c.id, a.op)
 		return
 	}
 	if p.Code == machine.PermissionDenied {
@@ -145,14 +145,6 @@ func (c *client) handleReply(q sessions.Sequence, a *pendingRequest, p machine.R
 		c.handleStepDownReply(o.Leadership, p)
 	case *machine.Txn:
 		c.handleTxnReply(o, p)
-	}
-}
-
-// handleNotEnabled handles the rejection of a claim that needs a higher feature level.
-func (c *client) handleNotEnabled(q sessions.Sequence, a *pendingRequest) {
-	c.w.cover(notEnabled)
-	if c.waiting == q {
-		c.giveUp(q, a)
 	}
 }
 

@@ -89,6 +89,15 @@ const (
 	ClaimComesBack
 	PredecessorForgotten
 
+	// Lost grants.
+
+	EveryLossForced
+	LostPermitClosesAll
+	ConfirmationNeedsSession
+	LateConfirmationFrees
+	KeepAliveHidesLoss
+	ClosedBeforeStop
+
 	// Elections.
 
 	TermNotCounted
@@ -285,6 +294,13 @@ var bugs = [...]struct{ name, breaks string }{
 	CancelledGrantStays:   {"cancelled-grant-stays", "a lock request that is granted during its cancellation keeps the lock"},
 	ClaimComesBack:        {"claim-comes-back", "a late copy of an acquire makes a claim after that was released or cancelled"},
 	PredecessorForgotten:  {"predecessor-forgotten", "a new holder or leader is not told of the one before"},
+
+	EveryLossForced:          {"every-loss-forced", "a lock that is taken away passes on before its holder has stopped"},
+	LostPermitClosesAll:      {"lost-permit-closes-all", "a lost permit or share blocks the whole lock"},
+	ConfirmationNeedsSession: {"confirmation-needs-session", "a holder cannot confirm its stop after its session has ended"},
+	LateConfirmationFrees:    {"late-confirmation-frees", "a late confirmation frees the place of a later holder"},
+	KeepAliveHidesLoss:       {"keep-alive-hides-loss", "the response to a keep-alive does not report a lost grant"},
+	ClosedBeforeStop:         {"closed-before-stop", "a client that gives up its session closes it while a holder still works"},
 
 	TermNotCounted:   {"term-not-counted", "a new leader begins no new term"},
 	AnybodyIsLeader:  {"anybody-is-leader", "a session that is not the leader can set the value, resign or transfer"},

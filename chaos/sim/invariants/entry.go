@@ -38,7 +38,7 @@ type Response struct {
 	wasAccepted    bool            // set by FIFOChecker: an earlier copy of this Acquire was accepted
 	aloneInQueue   bool            // set by FIFOChecker: no other claim is queued for the first lock of this Acquire
 	waitingClaims  []locks.ClaimID // set by WaitChecker: the queued claims of the session that an OpenSession returned
-	confirmsStop   bool            // set by LossChecker: this Resign confirms the stop of a former leader
+	confirmsStop   bool            // set by LossChecker: this command confirms the stop of a former holder
 	adoptsSession  bool            // set by AuthChecker: this OpenSession gave an existing session its first owner
 }
 

@@ -93,6 +93,8 @@ func (c *LossChecker) Check(e *AppliedEntry) error {
 	for r := range e.validResponses {
 		if r.succeeded() {
 			c.recordShortcut(r)
+		} else if g := c.confirmedBy(r); g != nil && r.Reply.Code == machine.SessionNotFound && c.keepsPlace(g) {
+			return fmt.Errorf("the holder of token %d cannot confirm its stop, because its session has ended", g.token)
 		}
 	}
 	for _, r := range e.lockRecords {
@@ -108,9 +110,8 @@ func (c *LossChecker) Check(e *AppliedEntry) error {
 		}
 	}
 	for r := range e.validResponses {
-		if o, ok := r.Op.(*machine.Resign); ok && bool(o.Ended) && c.grants[o.Token] != nil {
-			r.confirmsStop = c.grants[o.Token].lostAt != 0
-		}
+		g := c.confirmedBy(r)
+		r.confirmsStop = g != nil && g.lostAt != 0
 	}
 	c.forgetFreedPlaces()
 	return nil
@@ -163,11 +164,9 @@ func (c *LossChecker) find(t locks.Token) *trackedGrant {
 
 // recordShortcut records a successful command that may end a wait early.
 func (c *LossChecker) recordShortcut(r *Response) {
+	c.recordConfirmation(r)
 	switch o := r.Op.(type) {
-	case *machine.Release:
-		c.recordConfirmation(r, o.Token, o.Ended)
 	case *machine.Resign:
-		c.recordConfirmation(r, o.Token, o.Ended)
 		if o.Force {
 			c.force(c.find(o.Token))
 		}
@@ -182,9 +181,28 @@ func (c *LossChecker) recordShortcut(r *Response) {
 	}
 }
 
-func (c *LossChecker) recordConfirmation(r *Response, t locks.Token, ended machine.Ended) {
-	g := c.find(t)
-	if g == nil || !bool(ended) || g.session != r.requestID().Session {
+// confirmedBy returns the grant whose stop a command confirms, or nil.
+func (c *LossChecker) confirmedBy(r *Response) *trackedGrant {
+	var g *trackedGrant
+	if o, ok := r.Op.(*machine.Release); ok && bool(o.Ended) {
+		g = c.find(o.Token)
+	} else if o, ok := r.Op.(*machine.Resign); ok && bool(o.Ended) {
+		g = c.find(o.Token)
+	}
+	if g == nil || g.session != r.requestID().Session {
+		return nil
+	}
+	return g
+}
+
+// keepsPlace reports whether a grant is lost, and still keeps its place.
+func (c *LossChecker) keepsPlace(g *trackedGrant) bool {
+	return slices.Contains(c.places(g.items[0].Name, c.entry.Machine.Now()), g)
+}
+
+func (c *LossChecker) recordConfirmation(r *Response) {
+	g := c.confirmedBy(r)
+	if g == nil {
 		return
 	}
 	if g.lostAt != 0 && !g.confirmed {
