@@ -71,7 +71,7 @@ func newEmptyCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	return c
 }
 
-// newCluster returns a cluster at the oldest feature level that nodes write.
+// newCluster returns a cluster at the newest feature level.
 func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	c := newEmptyCluster(t, n, change)
 	c.commitEntries((&machine.Header{Level: machine.Newest, Millis: 1}).Append(nil))

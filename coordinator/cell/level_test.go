@@ -38,6 +38,24 @@ func TestLeaderRaisesOldCellWithItsFirstEntry(t *testing.T) {
 	}
 }
 
+// TestNewClusterBeginsAtHighestAllowedLevel checks that the first entry waits for no reports, and starts the counters from level 7 on.
+func TestNewClusterBeginsAtHighestAllowedLevel(t *testing.T) {
+	for _, limit := range []machine.Level{machine.Writable, machine.Newest} {
+		c := newEmptyCluster(t, 3, func(cfg *Config) {
+			cfg.MaxLevel, cfg.CountersFromClock = limit, true
+			cfg.RaiseFloor = func(machine.Level) {}
+			cfg.Members = func() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1, 2, 3}, false }
+		})
+		c.electLeader(1)
+		c.submitOp(1, openSession(1, 1000))
+		c.runRound(1, 0)
+		h, _, err := machine.ReadHeader(c.log[1].Data)
+		if err != nil || h.Level != limit || h.StartsCounters != (limit >= 7) {
+			t.Errorf("with the limit %d, the first entry has the header %+v, error %v, want that level", limit, h, err)
+		}
+	}
+}
+
 // TestFollowerHoldsRequestsUntilOldCellIsRaised checks that no command reaches a leader that may still write a lower level.
 func TestFollowerHoldsRequestsUntilOldCellIsRaised(t *testing.T) {
 	c := newClusterAtLevel(t, machine.Writable-1)

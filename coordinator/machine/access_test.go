@@ -1,10 +1,11 @@
 package machine
 
 import (
-	"github.com/conch-lock/conch/coordinator/rbac"
-	"github.com/conch-lock/conch/coordinator/store"
 	"slices"
 	"testing"
+
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/coordinator/store"
 )
 
 // TestSessionUseNeedsOwnershipOrPermission checks that a session may be used by its owner and by identities with a sufficient permission on

@@ -19,25 +19,25 @@ import (
 
 // TestStateMachineMatchesGoldenScripts runs testdata/*.txt. Each block is one step:
 //
-//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES   must come first
-//	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY]
+//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES together=N   must come first
+//	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY] [starts]
 //	    (one entry of the log, followed by its commands, one on each line)
 //	    open NONCE ttl=MS [label=KEY:VALUE]
 //	    lease NONCE ttl=MS [id=SESSION]
-//	    close SESSION | end SESSION REASON
+//	    close SESSION | end SESSION REASON [force]
 //	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [primary=INDEX]
 //	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
-//	    release SESSION SEQUENCE LOCK TOKEN [acked=N]
+//	    release SESSION SEQUENCE LOCK TOKEN [acked=N] [ended]
 //	    value SESSION SEQUENCE LOCK TOKEN VALUE
 //	    cancel SESSION SEQUENCE CLAIM [acked=N]
 //	    inuse SESSION CLAIM
-//	    break LOCK TOKEN REASON
+//	    break LOCK TOKEN REASON [force]
 //	    resize LOCK CAPACITY | forget LOCK
 //	    renew-handle SESSION NONCE LOCK TOKEN [ttl=MS] | release-handle SESSION NONCE LOCK TOKEN
 //	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS]
 //	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
 //	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      an operator sends these three with session and sequence 0
-//	    resign SESSION SEQUENCE ELECTION TOKEN [REASON]
+//	    resign SESSION SEQUENCE ELECTION TOKEN [REASON] [ended] [force]
 //	    transfer SESSION SEQUENCE ELECTION TOKEN TO [REASON]
 //	    put SESSION SEQUENCE KEY VALUE [owner=SESSION] [if=LOCK:TOKEN]   session and sequence 0: no session
 //	    delete KEY [END] | compact REVISION | hash | garbage
@@ -87,7 +87,7 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 		s.limits = Limits{
 			Sessions: intArgument(d, "sessions"), Claims: intArgument(d, "claims"),
 			ClaimsOfSession: intArgument(d, "of-session"), Waiters: intArgument(d, "waiters"), Audit: intArgument(d, "audit"),
-			Store: store.Options{QuotaBytes: int64(intArgument(d, "quota"))},
+			Together: intArgument(d, "together"), Store: store.Options{QuotaBytes: int64(intArgument(d, "quota"))},
 		}
 		s.m = New(s.limits)
 		return ""
@@ -142,7 +142,7 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 	h.RecordOperators = h.Level >= 5
 	by := intArgument(d, "corrects") // corrects the wall time from this entry on
 	h.Corrects, s.ahead = by != 0, s.ahead+int64(by+intArgument(d, "later"))
-	h.Millis += s.ahead
+	h.Millis, h.StartsCounters = h.Millis+s.ahead, d.HasArg("starts")
 	for _, a := range d.CmdArgs {
 		if a.Key == "heard" {
 			for _, v := range a.Vals {
@@ -205,7 +205,7 @@ func splitOptions(words []string) (rest []string, o map[string]string) {
 	o = map[string]string{}
 	for _, w := range words {
 		key, value, ok := strings.Cut(w, "=")
-		if ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" {
+		if ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" || w == "force" {
 			o[key] = value
 		} else {
 			rest = append(rest, w)
@@ -230,6 +230,7 @@ func parseOp(words []string) Op {
 		labels = sessions.Labels{{Key: key, Value: value}}
 	}
 	hold := Hold{Min: parseNumber(o["least"]), Max: parseNumber(o["most"])}
+	_, force := o["force"]
 	switch w[0] {
 	case "open":
 		op := &OpenSession{TTL: parseNumber(o["ttl"]), Labels: labels}
@@ -242,7 +243,7 @@ func parseOp(words []string) Op {
 	case "close":
 		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Closed}
 	case "end":
-		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Ended, Reason: strings.Join(w[2:], " ")}
+		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Ended, Reason: strings.Join(w[2:], " "), Force: force}
 	case "acquire":
 		_, try := o["try"]
 		op := &Acquire{
@@ -271,7 +272,7 @@ func parseOp(words []string) Op {
 	case "inuse":
 		return &InUse{Claim: locks.ClaimID{Session: sessions.ID(at(1)), Sequence: sessions.Sequence(at(2))}}
 	case "break":
-		return &Break{Name: locks.Name(w[1]), Token: locks.Token(at(2)), Reason: strings.Join(w[3:], " ")}
+		return &Break{Name: locks.Name(w[1]), Token: locks.Token(at(2)), Reason: strings.Join(w[3:], " "), Force: force}
 	case "resize", "forget":
 		return &Resize{Name: locks.Name(w[1]), Capacity: uint32(at(2)), Forget: w[0] == "forget"}
 	case "renew-handle", "release-handle":
@@ -308,6 +309,7 @@ func parseOp(words []string) Op {
 			Ended:      Ended(ended),
 			Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))},
 			Reason:     strings.Join(w[5:], " "),
+			Force:      force,
 		}
 	case "transfer":
 		return &Transfer{

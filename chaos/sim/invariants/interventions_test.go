@@ -92,6 +92,8 @@ func checkerAfterSessionEnd(t *testing.T, id sessions.ID, revision uint64) *Inte
 	t.Helper()
 	c := NewInterventionChecker(nil)
 	end := machine.Event{Kind: machine.SessionOver, Session: id, Why: locks.Expired, Revision: revision}
-	wantNoViolation(t, "a session ends", c.Check(&AppliedEntry{Output: machine.Output{Events: []machine.Event{end}}}))
+	e := &AppliedEntry{Machine: machine.New(machine.Limits{}), Output: machine.Output{Events: []machine.Event{end}}}
+	defer e.Machine.Close()
+	wantNoViolation(t, "a session ends", c.Check(e))
 	return c
 }
