@@ -2169,6 +2169,8 @@ class Hold {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #maxHoldTimer;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #forgetTimer;
   /** @type {Promise<void> | undefined} */
   #closed;
 
@@ -2246,7 +2248,11 @@ class Hold {
     clearTimeout(this.#maxHoldTimer);
     this.core.keepAlives.remove(this);
     this.core.monitor.remove(this);
-    this.core.held.delete(this);
+    if (this.token && !this.released && !this.hasWork) {
+      // The cluster keeps the place of a lost lock for this long at most. Until then, Client.close confirms the stop.
+      const keptMs = Math.min(this.sessionTtlMs + (this.fields.lockDelayMs ?? 0), maxTimerMs);
+      this.#forgetTimer = setTimeout(() => this.core.held.delete(this), keptMs).unref();
+    }
     this.#ended.abort(lost);
     const givenUp = this.released || transferred || code === "CLOSED";
     if (this.token && !givenUp) this.#warnOfLoss();
@@ -2375,6 +2381,8 @@ class Hold {
     const closed = sent.finally(() => releases.delete(closed));
     releases.add(closed);
     this.#closed = closed;
+    clearTimeout(this.#forgetTimer);
+    this.core.held.delete(this);
     this.end("NOT_HOLDER", "it was released");
     return this.#closed;
   }
@@ -3133,7 +3141,7 @@ class Core {
   separateClaimsUntil = -Infinity;
   /** When a watch last gave up on a history that did not respond. */
   historyFailedAt = -Infinity;
-  /** The holds that are granted and have not ended. @type {Set<Hold>} */
+  /** The holds that were granted, and that the cluster may keep until their release. @type {Set<Hold>} */
   held = new Set();
   /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
   acquisitions = new Set();

@@ -3289,6 +3289,10 @@ class _Hold(_HoldState):
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
 
+    def kept_until(self) -> float:
+        """Return until when at most the cluster keeps the place of the hold, if it was lost and is never released."""
+        return self.deadline + self.options.session_ttl + float(self.options.fields.get("lockDelayMs", 0)) / 1000
+
     def report_loss(self) -> None:
         """Log that the hold was lost and tell its holder, once. The holder's own release or transfer is no loss."""
         lost = self._was_lost if self.given_back else not self.is_live()
@@ -3716,7 +3720,7 @@ class _Monitor:
                 hold.ended.set()  # the thread that ended it may have been interrupted
                 hold.report_loss()
                 hold.observer.interrupter.interrupt()
-                if not guarded:  # only a call of release is left
+                if not guarded and _now() > hold.kept_until():  # until then, Client.close confirms the stop
                     self.remove(hold)
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold.observer)

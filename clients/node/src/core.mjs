@@ -25,7 +25,7 @@ export class Core {
   separateClaimsUntil = -Infinity;
   /** When a watch last gave up on a history that did not respond. */
   historyFailedAt = -Infinity;
-  /** The holds that are granted and have not ended. @type {Set<Hold>} */
+  /** The holds that were granted, and that the cluster may keep until their release. @type {Set<Hold>} */
   held = new Set();
   /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
   acquisitions = new Set();

@@ -75,6 +75,8 @@ export class Hold {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #maxHoldTimer;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #forgetTimer;
   /** @type {Promise<void> | undefined} */
   #closed;
 
@@ -152,7 +154,11 @@ export class Hold {
     clearTimeout(this.#maxHoldTimer);
     this.core.keepAlives.remove(this);
     this.core.monitor.remove(this);
-    this.core.held.delete(this);
+    if (this.token && !this.released && !this.hasWork) {
+      // The cluster keeps the place of a lost lock for this long at most. Until then, Client.close confirms the stop.
+      const keptMs = Math.min(this.sessionTtlMs + (this.fields.lockDelayMs ?? 0), maxTimerMs);
+      this.#forgetTimer = setTimeout(() => this.core.held.delete(this), keptMs).unref();
+    }
     this.#ended.abort(lost);
     const givenUp = this.released || transferred || code === "CLOSED";
     if (this.token && !givenUp) this.#warnOfLoss();
@@ -281,6 +287,8 @@ export class Hold {
     const closed = sent.finally(() => releases.delete(closed));
     releases.add(closed);
     this.#closed = closed;
+    clearTimeout(this.#forgetTimer);
+    this.core.held.delete(this);
     this.end("NOT_HOLDER", "it was released");
     return this.#closed;
   }

@@ -169,6 +169,18 @@ def test_a_loss_cancels_an_async_job_which_is_then_retried(name):
     asyncio.run(main())
 
 
+def test_close_confirms_the_stop_of_a_lost_lock_from_acquire(client, name):
+    errors = queue.Queue()
+    lock = client.lock(name, on_lost=errors.put)
+    lock.acquire()
+    break_lock(lock)
+    errors.get(timeout=TIMEOUT)
+    assert not conch.lock(name).acquire(blocking=False)
+    client.close()
+    with conch.lock(name, wait=0) as successor:
+        assert successor.predecessor.ended == "broken"
+
+
 def test_a_loss_is_printed_without_logging_setup(name):
     printed = python(f"""
 import contextlib, sys, conch, support

@@ -4,7 +4,7 @@ import { subscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { Client } from "../../src/index.mjs";
-import { cli, times, until } from "../helpers.mjs";
+import { captureWarnings, cli, times, until } from "../helpers.mjs";
 
 const ttlMs = 600_000;
 const sockets = new Set();
@@ -31,7 +31,8 @@ test("the release answers the long poll of a longer hold, so the next hold reuse
   assert(new Set([...polls].map((request) => request.socket)).size < polls.size, "each poll has opened a connection");
 });
 
-test("many locks need at most 50 connections, and a lock without a long poll is told of a break", async () => {
+test("many locks need at most 50 connections, and a lock without a long poll is told of a break", async (t) => {
+  captureWarnings(t);
   const count = process.env.TEST_TIER === "full" ? 1000 : 100;
   const client = new Client();
   polls.clear();
@@ -44,7 +45,8 @@ test("many locks need at most 50 connections, and a lock without a long poll is 
   const open = [...sockets].filter((socket) => !socket.destroyed).length;
   assert(open <= 50, `${open} connections`);
   await client.close();
-  assert.equal(await new Client().lock(held[0].name, { waitMs: 0 }, () => "free"), "free");
+  // close releases the lost lock too, which confirms the stop.
+  for (const { name } of [held[0], unpolled]) assert.equal(await new Client().lock(name, { waitMs: 0 }, () => "free"), "free");
 });
 
 test("leaders and watches of several clients leave file descriptors to the program", { skip: process.platform !== "linux" }, async () => {

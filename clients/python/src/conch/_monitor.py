@@ -78,7 +78,7 @@ class _Monitor:
                 hold.ended.set()  # the thread that ended it may have been interrupted
                 hold.report_loss()
                 hold.observer.interrupter.interrupt()
-                if not guarded:  # only a call of release is left
+                if not guarded and _now() > hold.kept_until():  # until then, Client.close confirms the stop
                     self.remove(hold)
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold.observer)
