@@ -148,7 +148,7 @@ def session_count():
 
 # A lock or an election takes one request, and so does its release. All use one connection.
 conch._PROBE, conch._LEAST, conch._POLL_DELAY, conch._FIRST, client = 600, 600, 600, 600, new_client()
-for claim in client.lock("python"), client.lock("python", and_=["python/b"], at_most=600), client.elect("python", "value"):
+for claim in client.lock("python"), client.lock("python", and_=["python/b"], at_most=600, lock_delay=0), client.elect("python", "value"):
     with claim:
         pass
 step("connect" + " OpenSession CloseSession" * 3, "slow-close")
@@ -227,7 +227,7 @@ const sessionCount = async () => ((await direct.attempt("ListSessions", {}, 60_0
 
 let client = newClient();
 await client.lock("node", {}, nothing);
-await client.lock("node", { and: ["node/b"], atMostMs: 600_000 }, nothing);
+await client.lock("node", { and: ["node/b"], atMostMs: 600_000, lockDelayMs: 0 }, nothing);
 await client.elect("node", { value: "value" }, nothing);
 await step("connect" + " OpenSession CloseSession".repeat(3), "slow-close");
 

@@ -88,10 +88,11 @@ func TestNodeClientWaiterAbortedAtGrantIsNotPreviousHolder(t *testing.T) {
 }
 
 const nodeCancelledAtGrant = `
-const first = await conch.lock("granted/node", { ttlMs: 600_000 }), stop = new AbortController();
+const quiet = new conch.Client(undefined, { logger: { info() {}, warn() {} } });
+const first = await quiet.lock("granted/node", { ttlMs: 600_000 }), stop = new AbortController();
 const waiter = conch.lock(first.name, { ttlMs: 600_000, signal: stop.signal });
 await until(async () => (await shown(first.name)).waiterCount);
-cli("locks", "break", first.name, "--token", first.token, "--reason", "evidence");
+cli("locks", "break", first.name, "--token", first.token, "--force", "--reason", "evidence");
 stop.abort();
 await assert.rejects(waiter, { name: "AbortError" });
 `
