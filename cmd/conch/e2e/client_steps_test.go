@@ -191,7 +191,8 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 	case d.Cmd == "depose":
 		return "done", s.transferToNextCandidate(timeoutContext(t, time.Minute), p.claims[claim])
 	case d.Cmd == "resign":
-		return "done", s.operator.ResignElection(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, operatorReason)
+		leader := p.claims[claim]
+		return "done", s.operator.ResignElection(timeoutContext(t, time.Minute), leader.name, leader.token, operatorReason)
 	case d.Cmd == "succeed":
 		return "granted", s.acquireAfterLoss(timeoutContext(t, time.Minute), p.claims[claim], step.after, limit)
 	case d.Cmd == "queued":
