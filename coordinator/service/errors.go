@@ -214,6 +214,9 @@ func errorMessage(p *machine.Reply) string {
 	case machine.PermissionDenied:
 		return "the session's identity no longer has permission to acquire it"
 	case machine.ClaimBroken:
+		if p.Operator == nil { // The request had no reason and no operator name.
+			return "broken by an operator"
+		}
 		return "broken by an operator" + operatorSuffix(p.Operator.Operator(), p.Operator.Reason)
 	case machine.ClaimExpired:
 		return "the maximum hold time has passed"

@@ -110,7 +110,7 @@ func TestReleaseOfLostHandleExitsWith70(t *testing.T) {
 	for name, lose := range map[string]func(*memcell.Node){
 		"expired": func(*memcell.Node) { time.Sleep(2 * time.Minute) },
 		"broken": func(c *memcell.Node) {
-			c.Ask(&api.BreakLockRequest{Name: "deploy", Token: c.Lock("deploy").GetToken(), Reason: "a test"})
+			c.Ask(&api.BreakLockRequest{Name: "deploy", Token: c.Lock("deploy").GetToken()}) // without a reason
 		},
 		"ended": func(c *memcell.Node) {
 			c.Ask(&api.EndSessionRequest{Session: c.Lock("deploy").GetHolders()[0].GetSession()})
