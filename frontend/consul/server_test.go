@@ -361,7 +361,7 @@ func TestRequestsNeedValidTokenAndPermissionWhenAuthIsOn(t *testing.T) {
 	ann.expectResponse("PUT kv/a/k?acquire="+s, strings.Repeat("x", 200), "429 ")
 	bob.expectResponse("PUT kv/a/k?acquire="+bob.createSession(""), "", "200 true")
 	admin.expectResponse("PUT session/destroy/"+s, "", "200 true")
-	if broken, ended := n.Audited("break"), n.Audited("end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
+	if broken, ended := n.Audited("break"), n.Audited("force-end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
 		t.Errorf("the audit log has the lock breaks %q and the ended sessions %q, want [\"admin consul/a/k\"] and 1 ended session",
 			broken, ended)
 	}

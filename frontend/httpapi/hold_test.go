@@ -229,3 +229,25 @@ func TestMaximumHoldTimeIsFollowedByLockDelayUnlessClientDisconnects(t *testing.
 		}
 	})
 }
+
+func TestLockTakenFromConnectionPassesOnWhenItsSessionWouldExpire(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		_, node := newNode(t)
+		for request, body := range map[string]string{
+			"BreakLock":  `{"name": "BreakLock", "token": "%[1]v", "reason": "a test"}`,
+			"EndSession": `{"session": "%[2]v", "reason": "a test"}`,
+		} {
+			began := time.Now()
+			first := follow(t, "POST", node+"/locks/"+request+"?ttlMs=500")
+			granted := first.expect("granted")
+			second := follow(t, "POST", node+"/locks/"+request)
+			second.expect("queued")
+			call(t, "POST", node+"/conch.v1.Conch/"+request, fmt.Sprintf(body, granted["token"], granted["session"]))
+			first.expect("lost")
+			second.expect("granted")
+			if waited := time.Since(began); waited < 6*time.Second {
+				t.Errorf("after %s, the next holder started in %v, want at least the TTL and the lock delay of 6s", request, waited)
+			}
+		}
+	})
+}

@@ -107,7 +107,7 @@ func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
 		c.expectResponse("POST ?lock", lockInfoJSON("three"), 200, "")
 		c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
 		c.expectResponse("GET", "", 200, `{"serial":2}`)
-		if broken := n.Audited("break"); len(broken) > 0 {
+		if broken := append(n.Audited("break"), n.Audited("force-break")...); len(broken) > 0 {
 			t.Errorf("the audit log has the lock breaks %v before any force-unlock, want none", broken)
 		}
 		// the force-unlock bodies of Terraform and of OpenTofu
@@ -118,7 +118,7 @@ func TestOnlyLockHolderCanWriteLockedState(t *testing.T) {
 		}
 		c.expectResponse("DELETE", "", 200, "")
 		c.expectResponse("GET", "", 404, "")
-		broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
+		broken, deleted, left := n.Audited("force-break"), n.Audited("delete"), n.Sessions()
 		if len(broken) != 2 {
 			t.Errorf("the audit log has %d lock breaks after two force-unlocks, want 2: %v", len(broken), broken)
 		}
@@ -273,7 +273,7 @@ func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
 	ann.expectResponse("UNLOCK", "", 200, "") // Ann can force-unlock her own lock.
 	bob.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
 	stranger.withCredentials("admin", frontendtest.Password).expectResponse("UNLOCK", `{"ID":"two"}`, 200, "")
-	if got, left := n.Audited("break"), n.Sessions(); !slices.Equal(got, []string{"admin terraform/a/prod"}) || len(left) > 0 {
+	if got, left := n.Audited("force-break"), n.Sessions(); !slices.Equal(got, []string{"admin terraform/a/prod"}) || len(left) > 0 {
 		t.Errorf("the audit log has the breaks %v and the sessions are %v, want only admin's break and no session", got, left)
 	}
 }
@@ -292,5 +292,31 @@ func TestTerraformAcquiresLockCachedByGoClientOnlyIfIdle(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
+	})
+}
+
+func TestUnlockEndsWaitForRunThatLostItsLock(t *testing.T) {
+	t.Parallel()
+	testnet.Run(t, func(t *testing.T) {
+		n, c := startNode(t)
+		const name = "terraform/a/prod"
+		// the body of the run's own unlock, and the force-unlock bodies of Terraform and of OpenTofu
+		for _, unlock := range []string{lockInfoJSON("lost"), "", `{"ID":"lost"}`} {
+			for _, endsSession := range []bool{false, true} {
+				c.expectResponse("LOCK", lockInfoJSON("lost"), 200, "")
+				h := frontendtest.Ask[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: name}).GetLock().GetHolders()[0]
+				if endsSession {
+					frontendtest.Ask[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
+				} else {
+					frontendtest.Ask[*api.BreakLockResponse](n, &api.BreakLockRequest{Name: name, Token: h.GetToken(), Reason: "a test"})
+				}
+				c.expectResponse("LOCK", lockInfoJSON("next"), 423, `"ID":"lost"`)
+				c.expectResponse("LOCK", lockInfoJSON("lost"), 423, "this holder has lost the lock")
+				c.expectResponse("POST ?ID=lost", `{"serial":9}`, 409, "no longer holds lock")
+				c.expectResponse("UNLOCK", unlock, 200, "")
+				c.expectResponse("LOCK", lockInfoJSON("next"), 200, "")
+				c.expectResponse("UNLOCK", lockInfoJSON("next"), 200, "")
+			}
+		}
 	})
 }

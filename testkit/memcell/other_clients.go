@@ -44,11 +44,11 @@ func (n *Node) Sessions() (ids []uint64) {
 	return ids
 }
 
-// End ends sessions as an operator.
+// End ends sessions as an operator, without waiting for their holders to stop.
 func (n *Node) End(sessions ...uint64) {
 	n.tb.Helper()
 	for _, s := range sessions {
-		n.Ask(&api.EndSessionRequest{Session: s, Reason: "a test"})
+		n.Ask(&api.EndSessionRequest{Session: s, Reason: "a test", Force: true})
 	}
 }
 

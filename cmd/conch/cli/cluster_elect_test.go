@@ -115,7 +115,7 @@ func TestLeadershipMovesOnTransferCrashAndExit(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.waitForExit()
-	c.mustRun("sessions", "end", d.commandEnv("CONCH_SESSION"), "--reason", "test")
+	c.mustRun("sessions", "end", d.commandEnv("CONCH_SESSION"), "--force", "--reason", "test")
 	b.waitForCommand()
 	next("no leader, the last one ended")
 	next("  b")

@@ -41,8 +41,14 @@ func startOneNode(t *testing.T) *testCluster {
 
 func startCluster(t *testing.T, args ...string) *testCluster {
 	t.Helper()
+	return startServer(t, append([]string{"dev", "--listen", "127.0.0.1:0"}, args...)...)
+}
+
+// startServer runs conch dev or conch serve, and waits until it is ready.
+func startServer(t *testing.T, args ...string) *testCluster {
+	t.Helper()
 	c := &testCluster{t: t, tmp: t.TempDir()}
-	c.cmd = conchCommand(append([]string{"dev", "--listen", "127.0.0.1:0"}, args...)...)
+	c.cmd = conchCommand(args...)
 	c.cmd.Env = append(c.cmd.Env, "TMPDIR="+c.tmp)
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -12,7 +13,9 @@ import (
 // holder for its own work, although the lock, the session and the token are the same in both cells.
 func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster with two cells")
-	c := startCluster(t, "--nodes", "1")
+	// Below feature level 7, every new cell counts from 1.
+	c := startServer(t, "serve", "--name", "n1", "--data-dir", t.TempDir(), "--max-level", "6",
+		"--listen-client", "127.0.0.1:0", "--listen-peer", fmt.Sprint("127.0.0.1:", freePort(t)))
 	c.mustRun("cells", "create", "a")
 	c.mustRun("cells", "create", "b")
 	loser, other := c.holdLock("x", "--cell", "a"), c.holdLock("x", "--cell", "b")

@@ -198,8 +198,8 @@ func TestElectWithoutCommandPrintsStateChanges(t *testing.T) {
 				`{"name":"x","standing":"lost","session":$S,"value":"v","token":$T,"term":1,"reason":"campaign \"x\": handed over by an operator: a test"}` +
 				"\n",
 			`{"name":"x","standing":"candidate","session":$S,"value":"v"}` + "\n" +
-				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":3}` + "\n" +
-				`{"name":"x","standing":"resigned","session":$S,"value":"v","token":$T,"term":3}` + "\n",
+				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":2}` + "\n" +
+				`{"name":"x","standing":"resigned","session":$S,"value":"v","token":$T,"term":2}` + "\n",
 		},
 	} {
 		c := clitest.NewCell(t)
@@ -222,8 +222,8 @@ func TestElectWithoutCommandPrintsStateChanges(t *testing.T) {
 		if code != 0 {
 			t.Errorf("elect -o %s: got exit code %d, want 0", format, code)
 		}
-		if ended != "transferred ended released" {
-			t.Fatalf("elect -o %s: the terms ended as %q, want \"transferred ended released\"; stdout:\n%s", format, ended, out)
+		if ended != "transferred released" {
+			t.Fatalf("elect -o %s: the terms ended as %q, want \"transferred released\"; stdout:\n%s", format, ended, out)
 		}
 		if want := expandClaim(led[0], want[0]) + expandClaim(led[1], want[1]); out.String() != want {
 			t.Errorf("elect -o %s: stdout is\n%swant\n%s", format, out, want)
@@ -269,6 +269,10 @@ func TestElectionsCommandsUseInheritedTokenOnlyForSameElection(t *testing.T) {
 			}
 			args := strings.ReplaceAll(expandClaim(all[0], tt.args), "LAST", fmt.Sprint(all[4].Session))
 			got, led := executeWith(c, env, strings.Fields("elections "+args)...), leaderTenures(c, "primary")
+			if c.Election("primary").GetStopping() != nil {
+				c.Ask(&api.ResignRequest{Name: "primary", Session: all[0].Session, Sequence: 2, Token: all[0].Token, Ended: true})
+				led = leaderTenures(c, "primary")
+			}
 			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s",
 				c.Election("primary").GetLeader().GetValue(), describeEndReasons(led), led[0].Reason))
 			checkExit(t, fmt.Sprintf("%s with %q", tt.args, tt.env), got, tt.code, tt.says)

@@ -19,7 +19,7 @@ func TestLockRunsCommandWithLockVariablesAndReturnsItsExitCode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "env")
 	c := clitest.NewCell(t)
 	before := c.Claim("backup")
-	c.Ask(&api.BreakLockRequest{Name: "backup", Token: before.Token, Reason: "host b\tis \"gone\"", By: "root@a"})
+	c.Ask(&api.BreakLockRequest{Name: "backup", ForceToken: before.Token, Reason: "host b\tis \"gone\"", By: "root@a"})
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_TOKEN": "an older one"},
 		"lock", "backup", "--", "sh", "-c", `env | grep ^CONCH_ | sed 's/^CONCH_UNDER=.* /CONCH_UNDER=/' | sort > "$0"; exit 3`, file)
 	held := lockTenures(c, "backup")

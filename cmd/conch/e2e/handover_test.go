@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/testkit/testenv"
 )
 
-// TestNextHolderSkipsLockDelayOncePreviousCommandHasExited has an operator break a lock or transfer a leadership. The next command must
-// start as soon as the previous command has exited, and not an hour later, when the lock delay ends.
+// TestNextHolderSkipsLockDelayOncePreviousCommandHasExited has an operator break a lock, end a session or transfer a leadership. The
+// next command must start as soon as the previous command has exited, and not an hour later, when the lock delay ends.
 func TestNextHolderSkipsLockDelayOncePreviousCommandHasExited(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
@@ -62,6 +62,11 @@ func TestNextHolderSkipsLockDelayOncePreviousCommandHasExited(t *testing.T) {
 	done(err)
 	done(client.BreakLock(ctx, "job", held.Token, "planned"))
 	words(3)
+	run("lock", "job")
+	held, err = client.ShowLock(ctx, "job")
+	done(err)
+	done(client.EndSession(ctx, held.Holders[0].Session, "planned"))
+	words(5)
 
 	leader := func() (l sdk.ElectionInfo) { // leader waits until the election has a candidate, and returns its state.
 		t.Helper()
@@ -75,17 +80,17 @@ func TestNextHolderSkipsLockDelayOncePreviousCommandHasExited(t *testing.T) {
 		return l
 	}
 	run("elect", "primary")
-	words(4)
+	words(6)
 	run("elect", "primary")
 	l := leader()
 	_, err = client.TransferElection(ctx, "primary", l.Token, l.Candidates[0].Session, "planned")
 	done(err)
-	words(6)
-	done(client.ResignElection(ctx, "primary", leader().Token, "planned"))
 	words(8)
+	done(client.ResignElection(ctx, "primary", leader().Token, "planned"))
+	words(10)
 	run("elect", "primary", "--priority=5", "--preempt")
-	got, want := words(10), strings.Fields("began ended began began ended began ended began ended began")
-	if !slices.Equal(got[:10], want) {
-		t.Errorf("the commands wrote %q, want the first ten words to be %q", got, want)
+	got, want := words(12), strings.Fields("began ended began ended began began ended began ended began ended began")
+	if !slices.Equal(got[:12], want) {
+		t.Errorf("the commands wrote %q, want the first twelve words to be %q", got, want)
 	}
 }

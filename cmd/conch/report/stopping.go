@@ -16,16 +16,24 @@ func stoppingName(s sdk.StoppingHolder) string {
 	return Escape(cmp.Or(s.Labels["host"], "session "+s.Session.String()))
 }
 
+// lastHeard says in whole seconds when a stopping holder sent its last keep-alive.
+func lastHeard(s sdk.StoppingHolder) string {
+	if s.LastHeardMillis < 1000 {
+		return "just now"
+	}
+	return formatMillis(s.LastHeardMillis/1000*1000) + " ago"
+}
+
 // whenStopped returns a clause that says when a stopping holder's place is freed.
 func whenStopped(s sdk.StoppingHolder) string {
-	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s ago)",
-		stoppingName(s), formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis))
+	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s)",
+		stoppingName(s), formatMillis(s.RemainingMillis), lastHeard(s))
 }
 
 // describeStopping returns a sentence about a stopping holder.
 func describeStopping(s sdk.StoppingHolder) string {
-	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s ago)",
-		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis))
+	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s)",
+		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), lastHeard(s))
 }
 
 // WaitsFor returns a sentence that names a lock or election, and the stopping holder that blocks it.
@@ -53,7 +61,7 @@ func (t *textReport) addStopping(list ...sdk.StoppingHolder) {
 	var rows [][]string
 	for _, s := range list {
 		rows = append(rows, []string{
-			s.Session.String(), s.Token.String(), "in " + formatMillis(s.RemainingMillis), formatMillis(s.LastHeardMillis) + " ago",
+			s.Session.String(), s.Token.String(), "in " + formatMillis(s.RemainingMillis), lastHeard(s),
 			formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
 		})
 	}

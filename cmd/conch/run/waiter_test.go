@@ -90,7 +90,9 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 			back = time.Since(began)
 			return memcell.Fault{}
 		})
-		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // This breaks the lock of the client that queued during the outage.
+		time.AfterFunc(11*time.Minute, func() { // This breaks the lock of the client that queued during the outage.
+			s.c.Ask(&api.BreakLockRequest{Name: "x", ForceToken: s.c.Lock("x").GetToken(), Reason: "a test"})
+		})
 	})
 	if w.err != nil || w.took != 11*time.Minute {
 		t.Fatalf("conch lock without --wait ended with %v; want the lock after 11m and no error", w)
@@ -224,6 +226,13 @@ func TestWaitMessageSaysWhatBlocksTheLockRequest(t *testing.T) {
 			last := s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x"}}, LockDelayMs: 30_000})
 			s.c.Claim("x")
 			s.c.End(last.Session)
+			return "waiting, 2nd in line: x waits for its former holder: session 1 is stopping (token 1), " +
+				"and its place passes on when it confirms its stop, or in 25s (last heard 4s ago)"
+		},
+		"a minimum hold time": func(s *waitSetup) string {
+			last := s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x"}}, AtLeastMs: 30_000})
+			s.c.Claim("x")
+			s.c.End(last.Session)
 			return "waiting, 2nd in line: x is in its lock delay, and becomes available in 25s"
 		},
 		"another one of several locks": func(s *waitSetup) string {
@@ -310,7 +319,8 @@ func TestWaitingCandidatePrintsCurrentLeaderLockDelayOrDeadlock(t *testing.T) {
 		},
 		"a delay": func(c *memcell.Node, _ *Program, leader memcell.Claim) string {
 			c.End(leader.Session)
-			return "waiting, 2nd in line: x is in its lock delay; the next leader is elected in 25s"
+			return "waiting, 2nd in line: x waits for its former holder: session 2 is stopping (token 1), " +
+				"and its place passes on when it confirms its stop, or in 25s (last heard just now)"
 		},
 		"an outer command": func(_ *memcell.Node, a *Program, leader memcell.Claim) string {
 			a.Getenv = lookupEnvIn(map[string]string{OuterVariable: fmt.Sprint(leader.Session), "CONCH_SESSION": "77"})
