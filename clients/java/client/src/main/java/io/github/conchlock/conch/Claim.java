@@ -7,7 +7,6 @@ import io.github.conchlock.conch.internal.api.OpenSessionResponse;
 import io.github.conchlock.conch.internal.api.Request;
 import java.lang.System.Logger.Level;
 import java.util.List;
-import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -48,6 +47,8 @@ final class Claim {
   boolean isCancelled;
   /** The end that the holder has set with {@link Lease#expireAfter}. */
   long expiresAt = Clock.NEVER;
+  /** Completes when the warning about a loss has been logged. */
+  CompletableFuture<Void> lossLogged = CompletableFuture.completedFuture(null);
   /** The lock was granted at the moment at which its caller gave up. */
   private boolean wasAbandoned;
 
@@ -161,7 +162,16 @@ final class Claim {
 
   void onSessionEnded(String why) {
     end(new ConchException(Code.SESSION_OVER, why));
-    finish();
+    if (release != null || !wasDelivered()) { // Otherwise the lock keeps its place, and the release confirms the holder's stop.
+      finish();
+    }
+  }
+
+  /** Is called if a reconnect has found the session ended, so that none of its pending requests has confirmed the holder's stop. */
+  void onSessionNotFound() {
+    if (release != null && wasDelivered()) {
+      release.confirmWithoutSession(() -> { });
+    }
   }
 
   /** Hands the lock to the caller, once the grant and the deadlines are certain. */
@@ -195,8 +205,9 @@ final class Claim {
       end(new ConchException(Code.NOT_HOLDER, "the thread " + user.getName() + " has ended without unlocking it"));
       release();
     }
-    if (now >= expiresAt && !isClosing()) {
-      needsRelease = false; // The work may still run, so the lock delay must apply.
+    // The work may still run, so the session's lock delay must pass first, and the claim's lock delay must apply afterwards.
+    if (now - spec.sessionDelayMillis() >= expiresAt && !isClosing() && !session.ended) {
+      needsRelease = false;
       release();
     }
     if (isClosing() || (session == null && opener.isSending())) {
@@ -205,8 +216,8 @@ final class Claim {
     // The cluster enforces the timeout of a wait, unless it is away.
     if (!granted.isDone() && now >= waitDeadline && core.transport.health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS) {
       end(core.transport.unavailable(queued ? Code.WAIT_TIMED_OUT : Code.UNAVAILABLE));
-    } else if (ended.isDone() && now >= session.deadline + session.ttlMillis / 10) {
-      finish(); // The holder has not released its lost lock, and the session is due to expire.
+    } else if (ended.isDone() && now >= session.deadline + session.ttlMillis / 10 + spec.sessionDelayMillis() + spec.lockDelayMillis()) {
+      finish(); // The holder has not released its lost lock, which is due to pass on.
     }
     return ended.isDone() || !granted.isDone() ? Clock.NEVER : deadline();
   }
@@ -228,7 +239,7 @@ final class Claim {
       granted.completeExceptionally(reason);
       release();
     } else if (!isGivenUp) {
-      core.workers.log(Level.WARNING, "lost " + reason.getMessage());
+      lossLogged = core.workers.log(Level.WARNING, "lost " + reason.getMessage());
     }
   }
 
@@ -324,9 +335,7 @@ final class Claim {
       return new LockLostException(cause.code(), text);
     }
     if (cause.is(Code.HELD, Code.WAIT_TIMED_OUT)) {
-      boolean hasHolder = cause.details != null && cause.details.getHolderLabelsCount() > 0;
-      return new NotGrantedException(cause.code(), hasHolder ? text + ", " + new TreeMap<>(cause.details.getHolderLabelsMap()) : text,
-          cause.details);
+      return new NotGrantedException(cause.code(), text + NotGrantedException.describeHolders(cause.details), cause.details);
     }
     return new ConchException(cause.code(), text, cause.details);
   }

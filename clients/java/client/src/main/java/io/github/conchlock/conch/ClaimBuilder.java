@@ -11,9 +11,11 @@ import java.util.Objects;
  * @param <B> the type of the builder
  */
 public abstract sealed class ClaimBuilder<B extends ClaimBuilder<B>> permits LockOptions.Builder, ElectionOptions.Builder {
+  private static final long UNSET = -1;
+
   long ttlMillis = ClaimSpec.DEFAULT_TTL_MILLIS;
   long waitMillis = Clock.NEVER;
-  long lockDelayMillis;
+  private long lockDelayMillis = UNSET;
   long atLeastMillis;
   long atMostMillis;
   final Map<String, String> labels = new HashMap<>();
@@ -22,19 +24,35 @@ public abstract sealed class ClaimBuilder<B extends ClaimBuilder<B>> permits Loc
 
   abstract B self();
 
+  /** Returns the lock delay that the request carries. A longer session would not delay the end of a maximum hold time. */
+  long claimDelayMillis() {
+    if (lockDelayMillis != UNSET) {
+      return lockDelayMillis;
+    }
+    return atMostMillis == 0 ? 0 : ClaimSpec.DEFAULT_LOCK_DELAY_MILLIS;
+  }
+
+  /** Returns the lock delay that comes from a longer session, which costs neither memory in the cluster nor a request. */
+  long sessionDelayMillis() {
+    return lockDelayMillis == UNSET && atMostMillis == 0 ? ClaimSpec.DEFAULT_LOCK_DELAY_MILLIS : 0;
+  }
+
   /** Limits the wait, after which the call throws {@link NotGrantedException}. Zero makes a try-lock. The default is no limit. */
   public B maxWait(Duration duration) {
     waitMillis = Clock.toMillis("maxWait", duration);
     return self();
   }
 
-  /** Sets how long the lock outlives a holder that is paused or cut off: 500 ms to 24 hours, by default 10 s. */
+  /** Sets the TTL, within which a holder that is cut off learns of its loss: 500 ms to 24 hours, by default 10 s. */
   public B ttl(Duration duration) {
     ttlMillis = Clock.toMillis("ttl", duration);
     return self();
   }
 
-  /** Sets for how long nobody gets the lock after it ended without a release: at most one hour. */
+  /**
+   * Sets how long after its deadline a holder that has lost the lock may take to stop: at most one hour, by default 5.5 s. The next holder
+   * starts earlier if the lease is closed.
+   */
   public B lockDelay(Duration duration) {
     lockDelayMillis = Clock.toMillis("lockDelay", duration);
     return self();

@@ -12,10 +12,14 @@ import java.util.stream.Stream;
  * What a caller requests: locks, or a leadership.
  *
  * @param template an Acquire or a Campaign without its session and its timeout
+ * @param sessionDelayMillis how much longer the session lasts in the cluster than the TTL that the client counts
  * @param waitMillis 0 for a try-lock, or NEVER
  */
-record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis) {
+record ClaimSpec(String name, Request template, long ttlMillis, long sessionDelayMillis, long waitMillis) {
   static final long DEFAULT_TTL_MILLIS = 10_000;
+  static final long DEFAULT_LOCK_DELAY_MILLIS = 5_500;
+  private static final long MIN_TTL_MILLIS = 500;
+  private static final long MAX_TTL_MILLIS = Duration.ofHours(24).toMillis();
   /** The cluster's limit for a timeout. */
   private static final long MAX_WAIT_MILLIS = Duration.ofDays(365).toMillis();
   private static final int MAX_NAME_BYTES = 512;
@@ -58,6 +62,15 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
     return Math.max(template.getAcquire().getLockDelayMs(), template.getCampaign().getLockDelayMs());
   }
 
+  /**
+   * Returns the TTL of the session in the cluster. A delay that exceeds the limit is covered by the last tenth of the TTL, on which the
+   * client does not rely. An invalid TTL stays as it is, so that the cluster rejects it.
+   */
+  long sessionTtlMillis() {
+    boolean isValid = ttlMillis >= MIN_TTL_MILLIS && ttlMillis <= MAX_TTL_MILLIS;
+    return isValid ? Math.min(ttlMillis + sessionDelayMillis, MAX_TTL_MILLIS) : ttlMillis;
+  }
+
   List<String> names() {
     return isElection() ? List.of(name) : template.getAcquire().getItemsList().stream().map(ClaimItem::getName).toList();
   }
@@ -72,13 +85,13 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
 
   /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
   String describeLeftBehind() {
-    long seconds = (ttlMillis + atLeastMillis() + lockDelayMillis() + 999) / 1000;
+    long seconds = (sessionTtlMillis() + atLeastMillis() + lockDelayMillis() + 999) / 1000;
     return "the cluster has not confirmed the cancellation, so " + String.join(", ", names()) + " may stay held for up to " + seconds
         + " s";
   }
 
   ClaimSpec withWait(long millis) {
-    return new ClaimSpec(name, template, ttlMillis, millis);
+    return new ClaimSpec(name, template, ttlMillis, sessionDelayMillis, millis);
   }
 
   /** Adds the tokens of locks that the caller holds while it waits. */
@@ -88,7 +101,7 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
     }
     List<Long> all = Stream.concat(template.getAcquire().getUnderList().stream(), tokens.stream()).distinct().limit(MAX_UNDER).toList();
     Request extended = Request.newBuilder().setAcquire(template.getAcquire().toBuilder().clearUnder().addAllUnder(all)).build();
-    return new ClaimSpec(name, extended, ttlMillis, waitMillis);
+    return new ClaimSpec(name, extended, ttlMillis, sessionDelayMillis, waitMillis);
   }
 
   /** Returns the request for a session, with the part of the wait that is left. */

@@ -12,13 +12,15 @@ public final class ElectionOptions {
 
   private final CampaignRequest template;
   private final long ttlMillis;
+  private final long sessionDelayMillis;
   private final long waitMillis;
 
   private ElectionOptions(Builder builder) {
-    template = CampaignRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.lockDelayMillis)
+    template = CampaignRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.claimDelayMillis())
         .setAtLeastMs(builder.atLeastMillis).setAtMostMs(builder.atMostMillis).setPriority(builder.priority).setPreempt(builder.preempt)
         .setTenureMs(builder.tenureMillis).setAgingMs(builder.agingMillis).build();
     ttlMillis = builder.ttlMillis;
+    sessionDelayMillis = builder.sessionDelayMillis();
     waitMillis = builder.waitMillis;
   }
 
@@ -29,7 +31,7 @@ public final class ElectionOptions {
 
   ClaimSpec toSpec(String name, String value) {
     CampaignRequest.Builder request = template.toBuilder().setName(name).setValue(ByteString.copyFromUtf8(value));
-    return new ClaimSpec(name, Request.newBuilder().setCampaign(request).build(), ttlMillis, waitMillis);
+    return new ClaimSpec(name, Request.newBuilder().setCampaign(request).build(), ttlMillis, sessionDelayMillis, waitMillis);
   }
 
   /** Builds {@link ElectionOptions}. */

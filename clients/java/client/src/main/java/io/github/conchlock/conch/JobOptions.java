@@ -49,13 +49,13 @@ public final class JobOptions {
       return this;
     }
 
-    /** Sets how long the job's lock outlives a holder that is paused or cut off: 500 ms to 24 hours, by default 10 s. */
+    /** Sets the TTL, within which a job that is cut off learns of its loss: 500 ms to 24 hours, by default 10 s. */
     public Builder ttl(Duration duration) {
       lock.ttl(duration);
       return this;
     }
 
-    /** Sets for how long nobody gets the job's lock after it ended without a release: at most one hour. */
+    /** Sets how long after its deadline a job that has lost its lock may take to stop: at most one hour, by default 5.5 s. */
     public Builder lockDelay(Duration duration) {
       lock.lockDelay(duration);
       return this;

@@ -18,6 +18,9 @@ import java.util.function.LongFunction;
 
 /** A granted lock. The client renews it in the background until it is closed or lost. A lease belongs to no thread. */
 public sealed class Lease implements AutoCloseable permits Leadership {
+  /** How long close waits for the warning about a loss to be logged. */
+  private static final long LOG_TIMEOUT_MILLIS = 500;
+
   final Claim claim;
   private final Core core;
   private volatile boolean lossReported;
@@ -82,7 +85,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   /**
    * Sets a maximum hold time from now, which a later call can extend or shorten. The lease is lost when that time is over. The client
    * renews the lease only as far as that time, so a holder that dies keeps the lock until then, or for one TTL if that is shorter.
-   * The call waits for the cluster for up to 5 s, and ignores interrupts. It cannot extend the option atMost.
+   * The lock delay follows. The call waits for the cluster for up to 5 s, and ignores interrupts. It cannot extend the option atMost.
    *
    * @throws LockLostException if another client may hold the lock
    * @throws ConchException with the code UNAVAILABLE if the cluster has not confirmed the renewal, which the client keeps trying
@@ -155,8 +158,9 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   }
 
   /**
-   * Releases the lock. Call it only after the work under the lock has stopped. It waits for the cluster for up to 5 s, also on an
-   * interrupted thread, and the release then goes on in the background. A second call does nothing.
+   * Releases the lock. Call it only after the work under the lock has stopped, and call it after a loss too, because it lets the next
+   * holder start. It waits for the cluster for up to 5 s, also on an interrupted thread, and the release then goes on in the background.
+   * A second call does nothing.
    *
    * @throws LockLostException if the lock was lost, and no other method has thrown that yet
    */
@@ -164,12 +168,15 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   public void close() {
     Release release;
     ConchException loss;
+    CompletableFuture<Void> lossLogged;
     synchronized (core) {
       loss = lossReported || claim.wasReleasedWhileHeld ? null : claim.loss();
       lossReported = true;
       release = claim.release();
+      lossLogged = claim.lossLogged;
     }
     release.await();
+    Futures.joinDone(lossLogged, release.startedAt + LOG_TIMEOUT_MILLIS - Clock.now()); // The JVM may exit next.
     if (loss != null) {
       throw loss.copy();
     }

@@ -17,10 +17,11 @@ public final class LockOptions {
   private final ClaimItem item;
   private final List<String> otherNames;
   private final long ttlMillis;
+  private final long sessionDelayMillis;
   private final long waitMillis;
 
   private LockOptions(Builder builder) {
-    template = AcquireRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.lockDelayMillis)
+    template = AcquireRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.claimDelayMillis())
         .setAtLeastMs(builder.atLeastMillis).setAtMostMs(builder.atMostMillis).setAny(!builder.or.isEmpty()).addAllUnder(builder.under)
         .build();
     Mode mode = builder.shared ? Mode.SHARED : Mode.EXCLUSIVE;
@@ -28,6 +29,7 @@ public final class LockOptions {
         .setCapacity(builder.capacity).build();
     otherNames = builder.or.isEmpty() ? builder.and : builder.or;
     ttlMillis = builder.ttlMillis;
+    sessionDelayMillis = builder.sessionDelayMillis();
     waitMillis = builder.waitMillis;
     outlivesClient = builder.outlivesClient;
   }
@@ -40,7 +42,7 @@ public final class LockOptions {
   ClaimSpec toSpec(String name) {
     AcquireRequest.Builder request = template.toBuilder().addItems(item.toBuilder().setName(name));
     otherNames.forEach(other -> request.addItems(item.toBuilder().setName(other)));
-    return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, waitMillis);
+    return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, sessionDelayMillis, waitMillis);
   }
 
   /** Builds {@link LockOptions}. */

@@ -1,6 +1,8 @@
 package io.github.conchlock.conch;
 
+import io.github.conchlock.conch.internal.api.StoppingHolder;
 import java.util.Map;
+import java.util.TreeMap;
 
 /** Another client holds the lock, and the time for waiting is over. The code is {@code HELD} or {@code WAIT_TIMED_OUT}. */
 public final class NotGrantedException extends ConchException {
@@ -23,6 +25,20 @@ public final class NotGrantedException extends ConchException {
   /** Returns the holder's labels, such as {@code host} and {@code pid}. The map is empty if they are unknown. */
   public Map<String, String> holderLabels() {
     return details == null ? Map.of() : details.getHolderLabelsMap();
+  }
+
+  /** Returns the end of a message, which names the holder and a former holder that is still stopping. details may be null. */
+  static String describeHolders(io.github.conchlock.conch.internal.api.Error details) {
+    if (details == null) {
+      return "";
+    }
+    String text = details.getHolderLabelsCount() > 0 ? ", " + new TreeMap<>(details.getHolderLabelsMap()) : "";
+    if (!details.hasStopping()) {
+      return text;
+    }
+    StoppingHolder stopping = details.getStopping();
+    return text + "; session " + stopping.getSession() + " " + new TreeMap<>(stopping.getLabelsMap()) + " is still stopping, for up to "
+        + (stopping.getRemainingMs() + 999) / 1000 + " s";
   }
 
   @Override

@@ -2,7 +2,6 @@ package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.CancelClaimRequest;
 import io.github.conchlock.conch.internal.api.CloseSessionRequest;
-import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.ReleaseRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.ResignRequest;
@@ -14,6 +13,8 @@ import java.util.concurrent.CompletableFuture;
  */
 final class Release {
   private static final long MIN_WAIT_MILLIS = 1_000;
+  /** Tells the history that a lock which the cluster still counts as held has not ended cleanly. */
+  private static final String REASON_LOST = "lost";
 
   /** Completes when the caller need not wait any longer. An empty session closes afterwards. */
   final CompletableFuture<Void> done = new CompletableFuture<>();
@@ -42,7 +43,9 @@ final class Release {
       return;
     }
     claim.session.renewing = false;
-    if (claim.session.ended) {
+    if (claim.session.ended && claim.wasDelivered() && claim.core.claims.contains(claim)) {
+      confirmWithoutSession(claim::finish);
+    } else if (claim.session.ended) {
       claim.finish();
     } else if (!claim.wasDelivered() || claim.isCancelled) {
       withdraw();
@@ -51,14 +54,14 @@ final class Release {
     } else if (wasLost) {
       reportStopped(0);
     } else {
-      claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(0), false), response -> closeSession(true), error -> {
-        if (error.is(Code.NOT_HOLDER)) {
-          reportStopped(0);
-        } else {
-          closeSession(false);
-        }
-      });
+      claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(0)), response -> closeSession(true),
+          error -> closeSession(false));
     }
+  }
+
+  /** Confirms the holder's stop after the cluster has ended the session, whose lock keeps its place until then. */
+  void confirmWithoutSession(Runnable onDone) {
+    claim.session.writeAfterEnd(sequence -> releaseRequest(sequence, claim.names().get(0)), onDone);
   }
 
   /** Cancels a claim that the caller never used. Unlike the end of the session, that starts no lock delay and no minimum hold time. */
@@ -79,24 +82,26 @@ final class Release {
       closeSession(false);
       return;
     }
-    claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(index), true),
+    claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(index)),
         response -> reportStopped(index + 1), error -> reportStopped(index + 1));
   }
 
-  private Request.Builder releaseRequest(long sequence, String name, boolean stopped) {
+  /** The request also confirms the stop if the lock was lost, perhaps while the request was in flight. */
+  private Request.Builder releaseRequest(long sequence, String name) {
     Session session = claim.session;
     if (claim.spec.isElection()) {
       return Request.newBuilder().setResign(ResignRequest.newBuilder()
           .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())
-          .setEnded(stopped).setReason(stopped ? "" : claim.resignReason));
+          .setEnded(true).setReason(wasLost ? "" : claim.resignReason));
     }
     return Request.newBuilder().setRelease(ReleaseRequest.newBuilder()
         .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())
-        .setEnded(stopped));
+        .setEnded(true));
   }
 
   private void closeSession(boolean hasNoClaim) {
-    Request.Builder close = Request.newBuilder().setCloseSession(CloseSessionRequest.newBuilder().setSession(claim.session.id));
+    Request.Builder close = Request.newBuilder().setCloseSession(CloseSessionRequest.newBuilder().setSession(claim.session.id)
+        .setReason(wasLost && claim.wasDelivered() ? REASON_LOST : ""));
     claim.session.write(sequence -> close, response -> claim.finish(), error -> claim.finish());
     if (hasNoClaim && !claim.hasTemporaryKeys) {
       done.complete(null);

@@ -34,6 +34,8 @@ final class Session {
   private long lastKeepAlive;
   private boolean attached = true;
   private Call attachCall;
+  /** The incarnation of the cluster that has last confirmed the session. */
+  private long life;
   /** Completes when a keep-alive that was sent at or after renewalRequestedAt is acknowledged. */
   private CompletableFuture<Void> renewal = CompletableFuture.completedFuture(null);
   private long renewalRequestedAt;
@@ -44,6 +46,7 @@ final class Session {
     this.claim = claim;
     this.id = id;
     this.nonce = nonce;
+    life = core.transport.life();
     ttlMillis = claim.spec.ttlMillis();
     long now = Clock.now();
     confirmed = now - requestedAt <= ttlMillis / 3;
@@ -106,6 +109,24 @@ final class Session {
     core.transport.send(call);
   }
 
+  /** Sends a request of a session that has ended, unless the cluster was rebuilt, and may have given its ID and token to another client. */
+  void writeAfterEnd(LongFunction<Request.Builder> request, Runnable onDone) {
+    Call call = new Call(request.apply(lastSequence + 1), response -> onDone.run(), error -> onDone.run());
+    lastSequence++;
+    call.session = this;
+    core.transport.send(call);
+  }
+
+  /** Reports whether the session's requests must wait for an attach. An ended session cannot be attached. */
+  boolean awaitsAttach() {
+    return !attached && !ended;
+  }
+
+  /** Reports whether the session has ended, and the client is connected to another incarnation of the cluster. */
+  boolean isOfFormerCluster() {
+    return ended && life != core.transport.life();
+  }
+
   /** Stops repeating the pending requests, and fails them. They may still take effect. */
   void abandonRequests(ConchException error) {
     for (Call call : List.copyOf(pending.values())) {
@@ -125,7 +146,8 @@ final class Session {
 
   void onAlive(long number) {
     claim.expireIfDue(Clock.now()); // A late acknowledgement revives no lock.
-    if (number > lastKeepAlive) {
+    // The cluster also acknowledges a session that has lost its lock, so a holder must first have the response about its claim.
+    if (number > lastKeepAlive || (claim.wasDelivered() && pending.containsKey(Claim.SEQUENCE))) {
       return;
     }
     deadline = confirmed ? Math.max(deadline, safeUntil(number)) : safeUntil(number);
@@ -163,6 +185,7 @@ final class Session {
       attachCall = null;
       if (error.is(Code.SESSION_NOT_FOUND)) {
         end("its session has ended");
+        claim.onSessionNotFound();
         return;
       }
       if (!pending.containsKey(Claim.SEQUENCE)) {
@@ -192,6 +215,7 @@ final class Session {
       return;
     }
     attached = true;
+    life = core.transport.life();
     pending.values().forEach(core.transport::transmit);
     renewAt = Clock.now();
     core.noteDeadline(renewAt);

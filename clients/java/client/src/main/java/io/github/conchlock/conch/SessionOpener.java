@@ -33,7 +33,7 @@ final class SessionOpener {
     this.timeoutMillis = timeoutMillis;
     byte[] nonce = new byte[16];
     RANDOM.nextBytes(nonce);
-    request = OpenSessionRequest.newBuilder().setNonce(ByteString.copyFrom(nonce)).setTtlMs(claim.spec.ttlMillis())
+    request = OpenSessionRequest.newBuilder().setNonce(ByteString.copyFrom(nonce)).setTtlMs(claim.spec.sessionTtlMillis())
         .putAllLabels(Labels.PROCESS);
   }
 

@@ -71,6 +71,11 @@ final class Transport {
     }
   }
 
+  /** Returns the incarnation of the cluster, which changes when the cluster is recreated or restored. */
+  long life() {
+    return life;
+  }
+
   /** Sends a request once, and ignores any response. */
   void post(Request.Builder request) {
     if (connection != null) {
@@ -80,7 +85,11 @@ final class Transport {
 
   /** Sends a pending call, unless it is in flight, or must wait for a connection or its session. */
   void transmit(Call call) {
-    if (connection == null || call.id != 0 || (call.session != null && !call.session.isAttached())) {
+    if (connection == null || call.id != 0 || (call.session != null && call.session.awaitsAttach())) {
+      return;
+    }
+    if (call.session != null && call.session.isOfFormerCluster()) {
+      fail(call, new ConchException(Code.SESSION_OVER, "the cluster was rebuilt"));
       return;
     }
     if (call.transferMillis > 0) {

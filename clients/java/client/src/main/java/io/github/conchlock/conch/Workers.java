@@ -1,6 +1,7 @@
 package io.github.conchlock.conch;
 
 import java.lang.System.Logger.Level;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
@@ -39,13 +40,20 @@ final class Workers {
   }
 
   /** Logs a message later, for a caller that holds the lock of the core, or whose work a blocked log must not stop. */
-  void log(Level level, String message) {
-    log(level, message, null);
+  CompletableFuture<Void> log(Level level, String message) {
+    return log(level, message, null);
   }
 
-  void log(Level level, String message, Throwable cause) {
-    if (Core.LOG.isLoggable(level)) {
-      messages.execute(() -> Core.LOG.log(level, message, cause));
+  /** The result completes when the message has been logged, and never if it is dropped. */
+  CompletableFuture<Void> log(Level level, String message, Throwable cause) {
+    if (!Core.LOG.isLoggable(level)) {
+      return CompletableFuture.completedFuture(null);
     }
+    CompletableFuture<Void> logged = new CompletableFuture<>();
+    messages.execute(() -> {
+      Core.LOG.log(level, message, cause);
+      logged.complete(null);
+    });
+    return logged;
   }
 }

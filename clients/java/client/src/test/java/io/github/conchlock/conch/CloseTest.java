@@ -66,8 +66,8 @@ class CloseTest extends ClusterFixture {
       relay.close();
       service.getOutputStream().close();
       String output = new String(service.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
-      assertTrue(output.contains(name + " may stay held for up to 3600 s"), "the wait is not named in: " + output);
-      assertTrue(output.contains(name + "b may stay held for up to 10 s"), "the acquisition in flight is not named in: " + output);
+      assertTrue(output.contains(name + " may stay held for up to 3606 s"), "the wait is not named in: " + output);
+      assertTrue(output.contains(name + "b may stay held for up to 16 s"), "the acquisition in flight is not named in: " + output);
     } finally {
       service.destroyForcibly();
     }

@@ -16,11 +16,13 @@ import java.util.function.Consumer;
 
 /** Plays the client's part in clients/cases.txt, whose header has the rules. */
 final class Driver {
-  /** The suite treats any output on standard error as a failure, and it causes losses on purpose. */
+  /** The suite expects one line on standard error for each loss, and treats any other output as a failure. */
   private static final java.util.logging.Logger LOGGER = java.util.logging.Logger.getLogger(Conch.class.getPackageName());
 
   private final Conch conch = Conch.fromEnvironment();
   private final Map<String, Lease> leases = new ConcurrentHashMap<>();
+  /** By claim: the message of its last failed request. */
+  private final Map<String, String> rejections = new ConcurrentHashMap<>();
   /** By watch: whether it is connected, and then its values. */
   private final Map<String, List<String>> seen = new ConcurrentHashMap<>();
 
@@ -51,7 +53,8 @@ final class Driver {
 
   public static void main(String[] arguments) throws IOException {
     if (System.getenv("DRIVER_WARNINGS") == null) {
-      LOGGER.setLevel(java.util.logging.Level.SEVERE);
+      System.setProperty("java.util.logging.SimpleFormatter.format", "%5$s%n");
+      LOGGER.setFilter(record -> record.getMessage().startsWith("lost "));
     }
     Driver driver = new Driver();
     BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
@@ -66,6 +69,7 @@ final class Driver {
     try {
       answer = perform(step);
     } catch (NotGrantedException e) {
+      rejections.put(step.text("claim"), e.getMessage());
       answer = "NotGranted " + e.code();
     } catch (LockLostException e) {
       answer = "Lost " + e.code();
@@ -91,6 +95,7 @@ final class Driver {
       case "once" -> once(step);
       case "watch", "observe" -> watch(step);
       case "seen" -> String.join(" ", seen.get(step.text("claim")));
+      case "rejection" -> rejections.get(step.text("claim"));
       case "reason" -> describeLoss(lease);
       case "check" -> {
         lease.check();

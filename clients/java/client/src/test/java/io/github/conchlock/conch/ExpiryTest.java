@@ -11,10 +11,13 @@ import org.junit.jupiter.api.Test;
 /** The ends of a lease other than close: {@link Lease#expireAfter} and {@link Lease#cancel}. */
 class ExpiryTest extends ClusterFixture {
   @Test
-  void expiryFreesTheLockBeforeItsTtl() throws Exception {
+  void expiryFreesTheLockAfterTheLockDelayAndBeforeItsTtl() throws Exception {
     Lease lease = conch.lock(name, LONG_TTL);
+    long startedAt = Clock.now();
     lease.expireAfter(Duration.ofMillis(1));
     other.lock(name).close();
+    long waitedMillis = Clock.now() - startedAt;
+    assertTrue(waitedMillis >= ClaimSpec.DEFAULT_LOCK_DELAY_MILLIS, "the holder had " + waitedMillis + " ms to stop");
     assertEquals("CLAIM_EXPIRED", assertThrows(LockLostException.class, () -> lease.expireAfter(HOUR)).code());
   }
 

@@ -15,6 +15,8 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 
@@ -112,6 +114,31 @@ class HolderTest extends ClusterFixture {
     assertCode("SESSION_OVER", lease::close);
     lease.close();
     assertCode("SESSION_OVER", () -> lease.put(name, "late"));
+  }
+
+  @Test
+  void closeConfirmsTheStopAfterTheSessionEndedWhileDisconnected() throws Exception {
+    Lease lease = conch.lock(name, LONG_TTL);
+    relay.refusing = true;
+    relay.cut();
+    node.succeed("sessions end " + lease.session() + " --reason test");
+    assertFalse(isFree(name));
+    Background<Object> closing = start(Executors.callable(lease::close));
+    lease.claim.ended.get();
+    relay.refusing = false;
+    other.lock(name).close();
+    closing.get();
+  }
+
+  @Test
+  void lossIsLoggedWhenCloseReturns() throws Exception {
+    List<Object> warnings = new CopyOnWriteArrayList<>();
+    onMessage(message -> message.startsWith("lost " + name), warnings::add);
+    Lease lease = conch.lock(name, LONG_TTL);
+    breakLock(lease);
+    lease.onLost().get();
+    assertCode("CLAIM_BROKEN", lease::close);
+    assertEquals(1, warnings.size());
   }
 
   @Test

@@ -22,9 +22,10 @@ class RequestsTest extends ClusterFixture {
   @Test
   void lockAndReleaseTakeOneRoundTripEach() throws Exception {
     conch.lock(name).close();
-    conch.lock(name, LockOptions.builder().and(name + "b").atMost(HOUR).build()).close();
+    conch.lock(name, LockOptions.builder().and(name + "b").build()).close();
+    conch.lock(name, LockOptions.builder().atMost(HOUR).lockDelay(Duration.ZERO).build()).close();
     conch.elect(name, "value").close();
-    assertEquals("OPEN_SESSION CLOSE_SESSION ".repeat(3).strip(), relay.takeOperations());
+    assertEquals("OPEN_SESSION CLOSE_SESSION ".repeat(4).strip(), relay.takeOperations());
   }
 
   @Test

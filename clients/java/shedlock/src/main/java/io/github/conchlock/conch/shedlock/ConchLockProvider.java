@@ -130,7 +130,8 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
     Duration atMost = configuration.getLockAtMostFor();
     Duration ttl = atMost.compareTo(MIN_TTL) < 0 ? MIN_TTL : min(atMost, maxTtl);
     Duration holdAtLeast = access == KeyAccess.WRITE ? min(atLeast, HOLD_AT_LEAST) : atLeast;
-    LockOptions options = LockOptions.builder().ttl(ttl).atLeast(holdAtLeast).outliveClient().build();
+    // ShedLock frees a lock at lockAtMostFor, and nothing tells a task to stop, so a lock delay would not help.
+    LockOptions options = LockOptions.builder().ttl(ttl).lockDelay(Duration.ZERO).atLeast(holdAtLeast).outliveClient().build();
     Lease lease = conch.tryLock(configuration.getName(), options).orElse(null);
     if (lease == null) {
       return Optional.empty();
@@ -205,10 +206,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
       } catch (LockLostException e) {
         leases.remove(holder, lease); // ShedLock does not let the caller unlock after this.
         notBefore.scheduleDeletion();
-        if (!e.code().equals("CLOSED")) { // After Conch.close the lock is still held, and protects the task until lockAtMostFor.
-          release(lease);
-        }
-        return Optional.empty();
+        return Optional.empty(); // The task may still be running, so the lease must not confirm a stop.
       } catch (ConchException e) {
         throw new LockException("cannot extend the lock " + next.getName() + ": " + e.getMessage(), e);
       }

@@ -154,6 +154,7 @@ class ConchLockProviderTest {
     node.succeed("locks break task --reason test --token " + lease.token());
     lease.onLost().get();
     assertEquals(Optional.empty(), lock.extend(HOUR, ZERO));
+    assertFalse(isFree("task"), "the lock has passed on, although its task may still be running");
   }
 
   @Test
