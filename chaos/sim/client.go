@@ -42,6 +42,7 @@ type client struct {
 	items      []locks.Item
 	held       *belief
 	stopping   []*belief // the lost grants under which it still works, also of earlier sessions
+	confirmed  *belief   // the last lost grant whose stop it has confirmed
 	grantCount int       // locks that were granted
 }
 

@@ -73,6 +73,7 @@ func (c *client) endSessionOf(id sessions.ID) {
 func (c *client) intervene(command func(force bool) machine.Op) {
 	k := c.rng.IntN(6)
 	c.submitCommand(command(k == 0), ignoreReply)
+	c.repeatConfirmation()
 	if k == 1 {
 		c.afterLocal(randomDuration(c.rng, 0, 500*time.Millisecond), func() { c.submitCommand(command(true), ignoreReply) })
 	}

@@ -24,16 +24,15 @@ func (c *client) loseGrant() {
 
 // reserveConfirmations gives each grant of the ending session a sequence number for its confirmation.
 func (c *client) reserveConfirmations() {
-	for _, b := range c.stopping {
-		if b.session == c.session {
+	for _, b := range append(slices.Clip(c.stopping), c.confirmed) {
+		if b != nil && b.session == c.session {
 			c.sequence++
 			b.confirmation = c.sequence
 		}
 	}
 }
 
-// stop ends the work under a lost grant. Most holders then confirm their stop, some repeat that late, and some only close their
-// session.
+// stop ends the work under a lost grant. Most holders then confirm their stop, and some only close their session.
 func (b *belief) stop() {
 	c := b.by
 	c.stopping = slices.DeleteFunc(c.stopping, func(other *belief) bool { return other == b })
@@ -44,11 +43,16 @@ func (b *belief) stop() {
 	case k == 1:
 		c.stopping = slices.DeleteFunc(c.stopping, func(other *belief) bool { return other.session == b.session })
 		c.submitCommand(&machine.EndSession{Session: b.session, Why: locks.Closed}, ignoreReply)
-	case k == 2:
-		c.afterLocal(randomDuration(c.rng, 0, 3*time.Second), b.confirmStop)
-		fallthrough
 	default:
+		c.confirmed = b
 		b.confirmStop()
+	}
+}
+
+// repeatConfirmation repeats the client's last confirmation, which must not free the place of a later holder.
+func (c *client) repeatConfirmation() {
+	if c.confirmed != nil {
+		c.confirmed.confirmStop()
 	}
 }
 
