@@ -74,5 +74,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798820970116 links=distant", "the simulation's own: a client stayed on a node that had never joined, until its session ended"},
 		{"1798888919280 clients=1 length=468.75ms work=shared,permits,rights programs=today links=distant",
 			"the simulation's own: it kept replacing a role in the phase without faults, and each change made a distant write start again"},
+		{"100514", "the simulation's own: an operator ended a session in the entry that queued its claim"},
+		{"100328", "the simulation's own: an operator without the permission could not find the session of another identity"},
 	}
 }

@@ -66,6 +66,9 @@ func (c *call) checkResponse(r *api.Response) {
 		if _, opens := c.op.(*machine.OpenSession); opens {
 			return // the request came late, and names no session
 		}
+		if o, ends := c.op.(*machine.EndSession); ends && o.Why == locks.Ended && w.settings.work&Auth != 0 {
+			return // a node hides the sessions of other identities
+		}
 		id := sessions.ID(c.request.(interface{ GetSession() uint64 }).GetSession())
 		if s.n.cell.Machine().Sessions().Get(id) != nil {
 			w.fail(Availability, "node %v does not let client %d use its session %d", s.n.id, c.of.id, id)

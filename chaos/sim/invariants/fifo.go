@@ -51,12 +51,7 @@ func NewFIFOChecker(holders *HolderChecker) *FIFOChecker {
 // Check implements [Checker].
 func (f *FIFOChecker) Check(e *AppliedEntry) error {
 	// 1. Remove the claims of sessions that have ended.
-	for _, event := range e.Output.Events {
-		if event.Kind == machine.SessionOver {
-			f.ending[event.Session] = true
-		}
-	}
-	f.removeEndedSessions(func(id locks.ClaimID) bool { return e.Machine.Locks().Find(id) != nil })
+	f.noteEndedSessions(e)
 
 	// 2. Add the new claims, and remove the cancelled claims.
 	for r := range e.validResponses {
@@ -72,7 +67,8 @@ func (f *FIFOChecker) Check(e *AppliedEntry) error {
 		}
 	}
 
-	// 3. Remove the claims that ended without a grant.
+	// 3. Remove the claims that ended without a grant. A session may end in the entry that accepts its claim.
+	f.noteEndedSessions(e)
 	for _, event := range e.Output.Events {
 		switch event.Kind {
 		case machine.ClaimGranted:
@@ -90,6 +86,16 @@ func (f *FIFOChecker) Check(e *AppliedEntry) error {
 
 	// 4. Each grant must go to the head of its queues.
 	return f.checkGrants(e)
+}
+
+// noteEndedSessions removes the claims that ended with their sessions.
+func (f *FIFOChecker) noteEndedSessions(e *AppliedEntry) {
+	for _, event := range e.Output.Events {
+		if event.Kind == machine.SessionOver {
+			f.ending[event.Session] = true
+		}
+	}
+	f.removeEndedSessions(func(id locks.ClaimID) bool { return e.Machine.Locks().Find(id) != nil })
 }
 
 // checkAcquire queues an accepted claim. All simulated clients follow one lock order, so a deadlock error is a violation.
