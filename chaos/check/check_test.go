@@ -460,6 +460,13 @@ func TestUnusualValidHistoriesHaveNoViolations(t *testing.T) {
 		"a break with an unknown outcome": func(h *History) {
 			h.Interventions[0].Outcome, h.Interventions[0].Return = Unknown, Forever
 		},
+		"a release that confirms the stop after a break": func(h *History) {
+			x := h.Interventions[0]
+			h.Operations = append(h.Operations, Operation{
+				Client: "c12", Kind: Release, Session: 12, Claim: []Item{{Name: x.Name}}, Token: x.Token,
+				Invoke: x.Return, Return: x.Return + ms/4, Outcome: Done,
+			})
+		},
 		"a claim that was broken before its client heard of the grant": func(h *History) { h.Notices[0].Token = 0 },
 		"a leader that is notified of its own hand-over": func(h *History) {
 			o := findOperation(h, Campaign, nil)

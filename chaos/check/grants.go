@@ -94,7 +94,8 @@ func (l *tenureIndex) checkGrant(o *Operation, r *reporter) {
 	}
 }
 
-// checkEnd checks that an acknowledged release, resignation or transfer is in the audit.
+// checkEnd checks that an acknowledged release, resignation or transfer is in the audit. A release or resignation that follows a
+// revocation confirms the stop instead.
 func (l *tenureIndex) checkEnd(auditEnd Time, o *Operation, why string, r *reporter) {
 	r.countCase(endsSeen)
 	t := l.byToken[o.Token]
@@ -105,7 +106,7 @@ func (l *tenureIndex) checkEnd(auditEnd Time, o *Operation, why string, r *repor
 		r.failf("the request was acknowledged, but the grant of revision %d has not ended: %v", t.from, o)
 	case o.Revision != 0 && t.to != 0 && t.to != o.Revision:
 		r.failf("the grant ended at revision %d: %v", t.to, o)
-	case t.to != 0 && t.ended != "" && t.ended != why:
+	case t.to != 0 && t.ended != "" && t.ended != why && (o.Kind == Transfer || !t.wasRevoked()):
 		r.failf("the request was acknowledged, but the grant has ended as %q: %v", t.ended, o)
 	case t.session != o.Session && o.Session != 0:
 		r.failf("the request ended a grant of session %d: %v", t.session, o)

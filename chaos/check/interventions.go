@@ -160,12 +160,15 @@ func (t *tenure) checkEnded(h *History, timeline *revisionTimeline, auditEnd Tim
 	}
 }
 
+// wasRevoked reports whether an intervention or a transfer has ended the tenure.
+func (t *tenure) wasRevoked() bool {
+	return t.ended == "broken" || t.ended == "transferred" || t.ended == "ended"
+}
+
 // checkRevocationsRequested checks that an operator or the leader requested the end of every revoked tenure.
 func (t *interventionIndex) checkRevocationsRequested(l *tenureIndex, r *reporter) {
 	for _, e := range l.list {
-		switch e.ended {
-		case "broken", "transferred", "ended":
-		default:
+		if !e.wasRevoked() {
 			continue
 		}
 		r.countCase(tenuresRevoked)

@@ -120,7 +120,7 @@ func (r *runner) startShardWorkers(ctx context.Context, wg *sync.WaitGroup) erro
 		w := &shardWorker{gate: newClientGate()}
 		client, err := sdk.Dial(ctx, sdk.Config{
 			Endpoints: r.cluster.Endpoints(), Cell: commandCell, Name: fmt.Sprint("shards-", i),
-			Dial: w.gate.dial, DialTimeout: readyTimeout,
+			Dial: w.gate.dial, DialTimeout: readyTimeout, Slog: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			return err

@@ -133,7 +133,7 @@ func (b bank) expect(t *testing.T, line string, code int, text string) string {
 func (b bank) breakLock(t *testing.T) {
 	t.Helper()
 	token := queryInt(t, b.db, "SELECT greatest(token, next) FROM conch_fence WHERE resource = 'deposits'")
-	b.expect(t, fmt.Sprint("conch locks break deposits --reason test --token ", token), 0, "")
+	b.expect(t, fmt.Sprint("conch locks break deposits --force --reason test --token ", token), 0, "")
 }
 
 // process is a running command. It is killed at the end of the test.
