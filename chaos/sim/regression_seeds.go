@@ -75,6 +75,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798888919280 clients=1 length=468.75ms work=shared,permits,rights programs=today links=distant",
 			"the simulation's own: it kept replacing a role in the phase without faults, and each change made a distant write start again"},
 		{"100514", "the simulation's own: an operator ended a session in the entry that queued its claim"},
-		{"100328", "the simulation's own: an operator without the permission could not find the session of another identity"},
+		{"100328 links=distant", "the simulation's own: an operator without the permission could not find the session of another identity"},
+		{"200356", "a confirmation in the entry that ended its session kept the event of that end from the client"},
 	}
 }
