@@ -33,7 +33,7 @@ def play(runtime, scenario, name, **variables):
     path = os.pathsep.join([str(PACKAGE.parent), str(TESTS), *filter(None, [os.environ.get("PYTHONPATH")])])
     command = [sys.executable, "-B", TESTS / "runtimes" / "scenarios.py", runtime, scenario, name]
     done = subprocess.run(command, env={**os.environ, "PYTHONPATH": path, **variables}, capture_output=True, text=True, timeout=2 * TIMEOUT)
-    assert not done.stderr, done.stderr
+    assert all(line.startswith(f"lost lock {name}: broken by an operator") for line in done.stderr.splitlines()), done.stderr
     return done.returncode, done.stdout
 
 

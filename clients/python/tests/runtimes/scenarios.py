@@ -209,7 +209,7 @@ def child_takes_no_response_of_the_parent():
     def child():
         os.kill(parent, signal.SIGSTOP)
         try:
-            rpc("BreakLock", name=NAME, token=blocker.token, reason="test")
+            rpc("BreakLock", name=NAME, forceToken=blocker.token, reason="test")
             time.sleep(1)  # an inherited greenlet would read the grant now
         finally:
             os.kill(parent, signal.SIGCONT)
