@@ -132,7 +132,7 @@ def test_exception_at_every_line_of_other_calls(client, name, call):
             "once": lambda: client.once(f"{name}/{line}", lambda *_: None, every=3600),
             "cron": lambda: client.once(f"{name}/{line}", lambda *_: None, cron="@yearly"),
             "cron with a failure": lambda: fail_and_skip(f"{name}/{line}"),
-            "lead": lambda: client.lead(f"{name}/{line}", lambda _: None),
+            "lead": lambda: client.lead(f"{name}/{line}", lambda _: None, retry=False),
         }[call]
 
     def fail_and_skip(job):
