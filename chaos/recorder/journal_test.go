@@ -52,8 +52,8 @@ func (g fakeGrant) Done() <-chan struct{} {
 }
 
 // TestJournalRecordsWhenHoldEndsAndFlagsRejectedTokenOfValidHolder checks that a client believes in a grant until the client has
-// stopped, but not beyond the time that it was promised. It also checks that a rejected token of a holder is a violation, unless the holder has lost the
-// lock or an operator may have revoked the lock.
+// stopped, but not beyond the time that it was promised. It also checks that a rejected token of a holder is a violation, unless the
+// holder has lost the lock or an operator may have revoked the lock.
 func TestJournalRecordsWhenHoldEndsAndFlagsRejectedTokenOfValidHolder(t *testing.T) {
 	const newest = sdk.Token(5)
 	began, over := time.Now(), errors.New("over")

@@ -14,7 +14,7 @@ func TestRestoreRecordsUnknownOutcomeSoThatJobAlertsAndDoesNotRepeat(t *testing.
 	if err != nil {
 		t.Fatal(err)
 	}
-	const day = 24 * time.Hour
+	const day, lost = 24 * time.Hour, "lost (cluster restored)"
 	schedules := map[string]Schedule{"cron": nightly, "every": {Every: day, At: 150 * time.Minute, Zone: rome}}
 	backups := map[string]struct {
 		run              Run
@@ -23,11 +23,11 @@ func TestRestoreRecordsUnknownOutcomeSoThatJobAlertsAndDoesNotRepeat(t *testing.
 		wantResult       string
 	}{
 		"success in this period":      {run: Run{Exit: new(0)}, age: 20 * time.Hour, isSure: true, wantResult: "succeeded"},
-		"success in the last period":  {run: Run{Exit: new(0)}, age: day + 3*time.Hour, wantResult: "lost (cluster restored)"},
-		"success before a DST change": {run: Run{Exit: new(0)}, age: 9*day + 3*time.Hour, wantResult: "lost (cluster restored)"},
-		"pause":                       {run: Run{Exit: new(0)}, age: day + 3*time.Hour, isPaused: true, wantResult: "lost (cluster restored)"},
-		"run in progress":             {age: time.Hour, wantResult: "lost (cluster restored)"},
-		"command not started":         {run: Run{Exit: new(126), Cause: CauseNotStarted}, age: time.Minute, wantResult: "lost (cluster restored)"},
+		"success in the last period":  {run: Run{Exit: new(0)}, age: day + 3*time.Hour, wantResult: lost},
+		"success before a DST change": {run: Run{Exit: new(0)}, age: 9*day + 3*time.Hour, wantResult: lost},
+		"pause":                       {run: Run{Exit: new(0)}, age: day + 3*time.Hour, isPaused: true, wantResult: lost},
+		"run in progress":             {age: time.Hour, wantResult: lost},
+		"command not started":         {run: Run{Exit: new(126), Cause: CauseNotStarted}, age: time.Minute, wantResult: lost},
 		"failure with attempts left":  {run: Run{Exit: new(3), MaxAttempts: 3}, age: time.Second, wantResult: "exit code 3"},
 	}
 	for _, ran := range []time.Time{time.Date(2026, 3, 24, 2, 30, 0, 0, rome), time.Date(2026, 10, 20, 2, 30, 0, 0, rome)} {

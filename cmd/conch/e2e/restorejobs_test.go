@@ -54,7 +54,9 @@ func TestRestoredJobsAlertAndDoNotRunAgain(t *testing.T) {
 	replica = startCron(t, s.dir, "after", endpointsFlag(s.cluster))
 	replica.awaitLog(t, "control: skipped, may have run")
 	replica.stop(t)
-	for _, j := range []struct{ cell, name string }{{"default", "invoices"}, {"default", "control"}, {"team", "export"}, {"copy", "export"}} {
+	for _, j := range []struct{ cell, name string }{
+		{"default", "invoices"}, {"default", "control"}, {"team", "export"}, {"copy", "export"},
+	} {
 		cell := "--cell=" + j.cell
 		before := fileText(s.dir, j.name)
 		must(t, s.conch(cell, "once", j.name, "--cron", due, "--retry", "--", "sh", "-c", "echo run >>"+j.name).err())

@@ -224,7 +224,10 @@ func TestUICanTransferElectionLeadershipAndEndSession(t *testing.T) {
 	w.runSteps(
 		waitForText(tab, "10.0.0.1:5432"), clickElement(tab, "main td button"), waitForText(tab, "db-2 becomes the leader"),
 		confirmDialog(tab, "m"),
-		waitForText(tab, "db-1 is stopping (up to"), func() error { <-leader.Done(); return leader.EndDelay(t.Context()) },
+		waitForText(tab, "db-1 is stopping (up to"), func() error {
+			<-leader.Done()
+			return leader.EndDelay(t.Context())
+		},
 		waitForText(tab, "10.0.0.2:5432"), waitUntil(tab, "!document.querySelector('dialog[open]')"),
 		switchView(tab, "4"), waitForText(tab, fmt.Sprint(b.ID())), clickElement(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
 		waitForText(tab, "leads primary"), confirmDialog(tab, "m"),
