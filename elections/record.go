@@ -64,7 +64,8 @@ func (r *Record) unusedTenure() locks.Tenure {
 // closed its session.
 func (r *Record) Disposable(now sessions.Time) bool {
 	ended := r.Predecessor().Ended
-	return r.Leader == nil && max(r.Delayed, r.Stopping) <= now && (ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
+	return r.Leader == nil && max(r.Delayed, r.Stopping) <= now &&
+		(ended == locks.NotEnded || ended == locks.Released || ended == locks.Closed)
 }
 
 // Removed reports whether the last term removed the election. The record remains until its history is compacted, so that terms

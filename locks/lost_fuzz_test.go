@@ -6,7 +6,8 @@ import (
 )
 
 func FuzzReadLostGrant(f *testing.F) {
-	seed := &LostGrant{Items: []Item{{Name: "a"}, {Name: "b", Mode: Shared}}, Delay: 5, HolderSession: HolderSession{Session: 1, Owner: "me"}}
+	seed := &LostGrant{Items: []Item{{Name: "a"}, {Name: "b", Mode: Shared}}, Delay: 5}
+	seed.HolderSession = HolderSession{Session: 1, Owner: "me"}
 	f.Add(seed.Append(nil))
 	f.Fuzz(func(t *testing.T, row []byte) {
 		g, err := ReadLostGrant(1, row)

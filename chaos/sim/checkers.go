@@ -42,7 +42,8 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		keys:         invariants.NewKeyChecker(keyNames[:]),
 		featureLevel: invariants.NewLevelChecker(initialLevel),
 	}
-	c.tokens.StartAbove(locks.Token(machine.Watermark(w.settings.epoch - 24*time.Hour.Milliseconds()))) // The first leader's clock may be wrong.
+	earliest := w.settings.epoch - 24*time.Hour.Milliseconds() // The first leader's clock may be wrong.
+	c.tokens.StartAbove(locks.Token(machine.Watermark(earliest)))
 	c.losses = invariants.NewLossChecker(c.delays)
 	fifo := invariants.NewFIFOChecker(c.holders)
 	waits := invariants.NewWaitChecker(c.holders)

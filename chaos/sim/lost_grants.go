@@ -117,7 +117,8 @@ func (b *belief) checkNoOverlap() {
 	for _, other := range c.w.clients {
 		for _, o := range append(slices.Clip(other.stopping), other.held) {
 			if o != nil && other != c && o.isWorking() && beliefsConflict(b, o) && !b.mayOverlap() && !o.mayOverlap() {
-				c.w.fail(Beliefs, "client %d has %v with token %d while client %d works under token %d", c.id, b.items, b.token, other.id, o.token)
+				c.w.fail(Beliefs, "client %d has %v with token %d while client %d works under token %d",
+					c.id, b.items, b.token, other.id, o.token)
 			}
 		}
 	}

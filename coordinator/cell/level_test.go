@@ -50,8 +50,11 @@ func TestNewClusterBeginsAtHighestAllowedLevel(t *testing.T) {
 		c.submitOp(1, openSession(1, 1000))
 		c.runRound(1, 0)
 		h, _, err := machine.ReadHeader(c.log[1].Data)
-		if err != nil || h.Level != limit || h.StartsCounters != (limit >= 7) {
-			t.Errorf("with the limit %d, the first entry has the header %+v, error %v, want that level", limit, h, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if h.Level != limit || h.StartsCounters != (limit >= 7) {
+			t.Errorf("the first entry has the header %+v, want level %d, and the counters' start only from level 7 on", h, limit)
 		}
 	}
 }

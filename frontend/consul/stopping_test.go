@@ -25,7 +25,8 @@ func TestDestroyAndDeleteEndWaitForHolderThatLostItsLock(t *testing.T) {
 				ann.expectResponse("PUT kv/k?acquire="+lost, "", "200 true")
 				h := frontendtest.Ask[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: "consul/k"}).GetLock().GetHolders()[0]
 				if loss == "break" {
-					frontendtest.Ask[*api.BreakLockResponse](n, &api.BreakLockRequest{Name: "consul/k", Token: h.GetToken(), Reason: "a test"})
+					frontendtest.Ask[*api.BreakLockResponse](n,
+						&api.BreakLockRequest{Name: "consul/k", Token: h.GetToken(), Reason: "a test"})
 				} else {
 					frontendtest.Ask[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
 				}

@@ -23,7 +23,8 @@ func TestLossCheckerDetectsHandoverBeforeStop(t *testing.T) {
 			&machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}, &machine.OpenSession{Nonce: sessions.Nonce{2}, TTL: 1000},
 			acquire(1), acquire(2), breaks,
 		} {
-			entry, commands = machine.Command{Origin: 1, Request: uint64(i + 1), Op: op}.Append(entry), append(commands, Command{Origin: 1, Op: op})
+			entry = machine.Command{Origin: 1, Request: uint64(i + 1), Op: op}.Append(entry)
+			commands = append(commands, Command{Origin: 1, Op: op})
 		}
 		m.Begin()
 		wantNoViolation(t, "the entry", m.Apply(1, 1, entry))
