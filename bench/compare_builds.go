@@ -68,7 +68,22 @@ func (c *comparison) runSteadyWorkloads(ctx context.Context, columns ...recipeRu
 	recipe := columns[0].sys.Recipes()[columns[0].recipe]
 	for n, s := range columns[0].steadyWorkloads() {
 		if c.isSelected(s.kind) && recipe.Runs(s.kind) && ctx.Err() == nil {
+			if s.kind == "affinity" && !c.skipsCachingWait {
+				awaitCaching(ctx, columns)
+			}
 			c.runWindows(ctx, columns, n)
+		}
+	}
+}
+
+// awaitCaching waits until all clusters cache locks.
+func awaitCaching(ctx context.Context, columns []recipeRun) {
+	for _, k := range columns {
+		if late, ok := k.cluster.(system.LateCacher); ok {
+			select {
+			case <-time.After(time.Until(late.CachesFrom())):
+			case <-ctx.Done():
+			}
 		}
 	}
 }

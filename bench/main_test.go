@@ -41,7 +41,7 @@ func smallOptions(t *testing.T, args ...string) options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.warmUpWindow, o.maxWarmUp = 50*time.Millisecond, time.Second
+	o.warmUpWindow, o.maxWarmUp, o.skipsCachingWait = 50*time.Millisecond, time.Second, true
 	o.cycleClients, o.waiters, o.observers, o.kvClients, o.sessionTTL = []int{1, 4}, []int{2}, 3, []int{4}, time.Second
 	return o
 }

@@ -36,6 +36,7 @@ type options struct {
 	limit      time.Duration
 
 	warmUpWindow, maxWarmUp time.Duration // see load.RunIn
+	skipsCachingWait        bool          // tests measure affinity at once; see system.LateCacher
 	bulkPause               time.Duration // see load.Crowd
 
 	cycleClients []int

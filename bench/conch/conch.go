@@ -138,7 +138,7 @@ func (s *System) StartAt(ctx context.Context, dir string, placements []system.Pl
 		endpoints = append(endpoints, at.Client)
 		members = append(members, fmt.Sprintf("n%d=%s", i+1, at.Peer))
 	}
-	c := &servers{binary: s.binary, endpoints: endpoints}
+	c := &servers{binary: s.binary, endpoints: endpoints, started: time.Now()}
 	for i, at := range placements {
 		name := fmt.Sprintf("n%d", i+1)
 		c.dirs = append(c.dirs, filepath.Join(dir, name))

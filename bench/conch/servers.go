@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
@@ -17,6 +18,7 @@ type servers struct {
 	binary    string // the path of the binary that the nodes run
 	processes []*process.Process
 	endpoints []string
+	started   time.Time
 	dirs      []string // the data directories
 }
 
@@ -43,6 +45,9 @@ func (c *servers) Snapshotting(server int) (bool, error) {
 	files, err := filepath.Glob(filepath.Join(c.dirs[server], "cells", "default", "snapshots", "*.snap.tmp"))
 	return len(files) > 0, err
 }
+
+// CachesFrom allows for the minute in which a new cell caches no locks, and for the cell's first election.
+func (c *servers) CachesFrom() time.Time { return c.started.Add(time.Minute + 5*time.Second) }
 
 func (c *servers) Restart(ctx context.Context, server int) error {
 	p, err := c.processes[server].Again()

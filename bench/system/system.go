@@ -114,6 +114,12 @@ type Snapshotter interface {
 	Snapshotting(server int) (bool, error)
 }
 
+// LateCacher is a cluster that caches no locks while it is new.
+type LateCacher interface {
+	// CachesFrom returns when the cluster begins to cache locks.
+	CachesFrom() time.Time
+}
+
 // FileBacked is a cluster whose servers read from a database file, and therefore need the page cache in addition to their own memory.
 type FileBacked interface {
 	// NonResidentBytes returns the size of all servers' database files, without the parts that count as resident memory.
