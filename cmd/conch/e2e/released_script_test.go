@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/testkit/cluster"
 )
 
@@ -34,7 +35,11 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u.useServerCommands(n)
 	n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
 	startAll(t, c)
-	waitForLevel(t, c, released.Newest().Level, "")
+	level := released.Newest().Level
+	if server == binary {
+		_, level = coordinator.Levels()
+	}
+	waitForLevel(t, c, level, "")
 
 	u.runCommand("version")
 	u.runUntil("status", func(status map[string]any) bool { // A node measures its memory and disk soon after its start.
@@ -121,7 +126,8 @@ func (u *scriptUser) useLocks() {
 
 func (u *scriptUser) useElections() {
 	u.runCommand("elections ls")
-	a := u.startHolder("elect primary --value a --label host=a --once")
+	// With a lock delay, the election is vacant during a transfer in every version.
+	a := u.startHolder("elect primary --value a --label host=a --once --lock-delay 1h")
 	b := u.startProcess(u.program, "elect primary --value b --", sleeperCommand...)
 	u.runUntil("elections show primary", func(e map[string]any) bool { return e["candidate_count"] == 1.0 })
 	u.runCommand("elect primary --try -- true")
@@ -137,8 +143,8 @@ func (u *scriptUser) useElections() {
 	u.runCommand("elections resign primary")
 	u.runCommand("elections show primary")
 	u.runCommand("elections history primary")
-	u.stopProcess(u.startAndRead(4, "elections observe primary --from-revision 1"), syscall.SIGINT)
-	watched := u.startAndRead(2, "elect watched --value v")
+	u.stopProcess(u.startAndRead(5, "elections observe primary --from-revision 1"), syscall.SIGINT)
+	watched := u.startAndRead(2, "elect watched --value v --ttl 10s") // The release never confirms this stop, so it waits for its own TTL.
 	u.runCommand("elections resign watched")
 	u.readLines(watched, 3)
 	u.stopProcess(watched, syscall.SIGINT)

@@ -59,7 +59,7 @@ func (u *scriptUser) useVersion0Features() {
 
 	admin := file("admin", "")
 	u.runCommand("auth enable --now --out", admin)
-	u.runCommand("lock x --", "true")
+	u.runCommand("elect x --", "true")
 	held := u.startHolder("lock team-a/x --credential-file " + cron)
 	u.runCommand("auth whoami --credential-file", cron)
 	u.runCommand("locks break other --reason gone --token 1 --credential-file", cron)

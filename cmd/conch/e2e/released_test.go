@@ -64,6 +64,9 @@ var readPosition = regexp.MustCompile(`^\[\d+\]\.revision$`)
 // randomTokenID matches the IDs of access tokens.
 var randomTokenID = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
 
+// sessionID matches the name of an audit event about a session. Session IDs vary, like the fields named session.
+var sessionID = regexp.MustCompile(`^\d+$`)
+
 // findDifferences returns what a script would find in then, but miss in now.
 func findDifferences(at string, then, now any) []string {
 	return findDifferencesExcept(varyingPaths, at, then, now)
@@ -95,6 +98,10 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 	default:
 		if strings.HasSuffix(at, ".sql") {
 			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
+		}
+		if varying == varyingPaths && strings.HasSuffix(at, ".name") &&
+			sessionID.MatchString(fmt.Sprint(then)) && sessionID.MatchString(fmt.Sprint(now)) {
+			return nil
 		}
 		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
 			!varying.MatchString(at) {
