@@ -34,12 +34,16 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u := &scriptUser{t: t, program: client, endpoint: n.Endpoint}
 	u.useServerCommands(n)
 	n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
-	startAll(t, c)
-	level := released.Newest().Level
-	if server == binary {
+	level, waits := released.Newest().Level, ""
+	switch {
+	case server == binary && client == binary:
 		_, level = coordinator.Levels()
+	case server == binary: // The released command cannot read the backups of a higher level.
+		n.Env = append(n.Env, fmt.Sprint("CONCH_MAX_LEVEL=", level))
+		waits = fmt.Sprintf("--max-level %d on n1", level)
 	}
-	waitForLevel(t, c, level, "")
+	startAll(t, c)
+	waitForLevel(t, c, level, waits)
 
 	u.runCommand("version")
 	u.runUntil("status", func(status map[string]any) bool { // A node measures its memory and disk soon after its start.
@@ -144,7 +148,7 @@ func (u *scriptUser) useElections() {
 	u.runCommand("elections show primary")
 	u.runCommand("elections history primary")
 	u.stopProcess(u.startAndRead(5, "elections observe primary --from-revision 1"), syscall.SIGINT)
-	watched := u.startAndRead(2, "elect watched --value v --ttl 10s") // The release never confirms this stop, so it waits for its own TTL.
+	watched := u.startAndRead(2, "elect watched --value v")
 	u.runCommand("elections resign watched")
 	u.readLines(watched, 3)
 	u.stopProcess(watched, syscall.SIGINT)
