@@ -63,7 +63,7 @@ def test_a_lock_cycle_gets_no_error_status(client, name, monkeypatch):
     for claim in client.lock(name), client.lock(name, lock_delay=1), client.elect(name):
         with claim as held:
             observer = held._hold().observer
-            until(lambda observer=observer: observer.interrupter._abort)
+            until(lambda observer=observer: observer._poll and observer.interrupter._abort)
         assert observer._poll.done.wait(TIMEOUT)
     assert set(statuses) == {200}
 

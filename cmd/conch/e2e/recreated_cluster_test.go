@@ -16,12 +16,15 @@ import (
 )
 
 // TestHolderLosesLockOnReconnectingToRecreatedCluster deletes all data while a holder is briefly disconnected. The node bootstraps a new
-// cluster at the same address, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
-// another client acquires the lock, and must not affect the new owner of its session ID.
+// cluster at the same address, which at level 6 reissues the holder's session ID and token. When the holder reconnects, it must
+// stop before another client acquires the lock, and must not affect the new owner of its session ID.
 func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c := startCluster(t)
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--max-level=6"}})
+	must(t, err)
+	closeAtCleanup(t, c)
+	startAll(t, c)
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
 		Endpoints: c.Endpoints(), DialTimeout: testenv.Timeout, SilenceTimeout: testenv.Timeout,

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -22,6 +23,9 @@ func TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade(t *testing.T) {
 			closeAtCleanup(t, c)
 			startAll(t, c)
 			u := &scriptUser{t: t, program: old, endpoint: c.Nodes()[0].Endpoint}
+			if r == released.Newest() { // The node is rolled back below.
+				c.Nodes()[0].Env = []string{fmt.Sprint("CONCH_MAX_LEVEL=", r.Level)}
+			}
 			restartWith := func(program string) {
 				must(t, c.KillAll())
 				c.Nodes()[0].Binary, u.program = program, program

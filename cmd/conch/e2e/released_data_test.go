@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/cluster"
 )
@@ -38,10 +39,12 @@ func TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease(t *testing.T) {
 			_, newest := coordinator.Levels()
 			(&multiCellCluster{Cluster: c, t: t}).startNodes(c.Nodes()[:2]...)
 			for _, cell := range cells {
-				awaitCellLevel(t, c.Nodes()[1], cell.name, newest, "") // A quorum is enough.
+				// A quorum is enough for the oldest level that nodes write.
+				awaitCellLevel(t, c.Nodes()[1], cell.name, int(machine.Writable), anyReason)
 			}
 			startAll(t, c)
 			for _, cell := range cells {
+				awaitCellLevel(t, c.Nodes()[1], cell.name, newest, "")
 				cell.checkAfterCrash()
 			}
 			if r.Level < newest {

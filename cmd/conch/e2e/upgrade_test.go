@@ -135,6 +135,9 @@ func waitForLevel(t *testing.T, c *cluster.Cluster, level int, waits string) {
 	awaitCellLevel(t, c.Nodes()[0], "default", level, waits)
 }
 
+// anyReason makes awaitCellLevel ignore why the level does not rise.
+const anyReason = "*"
+
 // awaitCellLevel waits until a node reports a level for a cell, and the reason why the level does not rise.
 func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits string) {
 	t.Helper()
@@ -143,7 +146,7 @@ func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits
 	for {
 		o := runConch(ctx, "", nil, "status", "-o", "json", "--cell", cell, "--endpoints", n.Endpoint)
 		var s sdk.Status
-		if err := json.Unmarshal([]byte(o.out), &s); err == nil && s.Level == level && s.LevelWaits == waits {
+		if err := json.Unmarshal([]byte(o.out), &s); err == nil && s.Level == level && (s.LevelWaits == waits || waits == anyReason) {
 			return
 		} else if err == nil {
 			last = fmt.Sprintf("level %d and LevelWaits %q", s.Level, s.LevelWaits)
