@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,7 +42,11 @@ func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
 			n1.Data = filepath.Join(t.TempDir(), "restored")
 			mustRun(t, binary, n1, "snapshot restore --name n1 --peer "+n1.Peer+" --data-dir", n1.Data, backup)
 			w.startNodes(n1)
-			w.checkReports("after a restore", n1, jobReports)
+			reports := jobReports
+			if !slices.Contains(released.Since("1.4.0"), r) { // It records no end of the lost run, so the list blames the restore.
+				reports = reports[1:]
+			}
+			w.checkReports("after a restore", n1, reports)
 		})
 	}
 }
