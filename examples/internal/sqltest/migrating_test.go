@@ -148,23 +148,24 @@ func TestFencingTokensIncreaseAcrossMigrationFromEtcd(t *testing.T) {
 	paused.signal(t, syscall.SIGSTOP)
 	b.retryUntilSuccess(t, `[ -z "$(etcdctl get report/ --prefix --keys-only)" ]`) // The paused holder's lease expires.
 
-	withConchToken.expect(t, r.conch, 1, "is stale") // Without the recipe, Conch's tokens are too low.
-
-	recipe := recipeFromPage(t, migratingPage, "--above")
-	b.mustRun(t, recipe)
-	withOldToken.with("CONCH_CELL=jobs").expect(t, r.both, 0, "")
-	withConchToken.with("CONCH_CELL=jobs").expect(t, r.conch, 0, "")
+	withOldToken.expect(t, r.both, 0, "")
+	withConchToken.expect(t, r.conch, 0, "") // The tokens of a new cluster are above etcd's revisions.
 	b.wantBalance(t, 120)
 
 	paused.signal(t, syscall.SIGCONT)
 	b.mustRun(t, "rm old.pause")
 	paused.await(t, "the write was rejected")
-	withOldToken.with("CONCH_CELL=jobs").expect(t, r.both, 1, "is stale") // This host has not had the second rollout yet.
+	withOldToken.expect(t, r.both, 1, "is stale") // This host has not had the second rollout yet.
 	b.wantBalance(t, 120)
-	withConchToken.with("CONCH_CELL=jobs").expect(t, r.conch, 0, "")
-	b.wantBalance(t, 130)
 
+	// Only the recipe gets past the tokens of an old system that has counted further than the clock.
+	recipe := recipeFromPage(t, migratingPage, "--above")
 	above, err := strconv.ParseUint(regexp.MustCompile(`--above (\d+)`).FindStringSubmatch(recipe)[1], 10, 64)
 	requireNoError(t, err)
+	b.mustRun(t, fmt.Sprintf(`psql -Xq -c "CALL conch_fence_advance('deposits', %d)"`, above))
+	withConchToken.expect(t, r.conch, 1, "is stale")
+	b.mustRun(t, recipe)
+	withConchToken.with("CONCH_CELL=jobs").expect(t, r.conch, 0, "")
+	b.wantBalance(t, 130)
 	b.mustRun(t, fmt.Sprintf(`conch --cell jobs kv put key value -o json | jq -e '.revision | tonumber > %d'`, above))
 }

@@ -43,7 +43,7 @@ class Observed:
         begin_call()
         self.target.commit()
         if Observed.last_statement.startswith("UPDATE"):
-            print("written", flush=True)
+            print("written\n", end="", flush=True)  # one write, which the report of a loss cannot split
 
 
 def begin_call():
