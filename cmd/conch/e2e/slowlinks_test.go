@@ -137,9 +137,12 @@ func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
 	s := prepareSites(t, 3, wan.Link{Latency: 15 * time.Millisecond})
 	t.Parallel()
 	s.Nodes()[2].Binary = old
+	for _, n := range s.Nodes()[:2] { // A new cluster otherwise begins at the level of its first leader.
+		n.Env = append(n.Env, fmt.Sprint("CONCH_MAX_LEVEL=", r.Level))
+	}
 	s.startNodes(s.Nodes()...)
-	for _, n := range s.Nodes() { // A mixed cluster raises its feature level after its start, and rejects large values until then.
-		awaitCellLevel(t, n, "default", r.Level, "")
+	for _, n := range s.Nodes() {
+		awaitCellLevel(t, n, "default", r.Level, anyReason)
 	}
 	for _, leader := range []string{"n1", "n3"} {
 		s.retryUntilAccepted("leader transfer %s", leader)
