@@ -205,7 +205,7 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	defer func() {
 		_ = s.client.Close()
 		for _, left := range mustValue(observer.Sessions(ctx)) {
-			_ = observer.EndSession(ctx, left.ID, "") // The session may have ended meanwhile.
+			_, _ = observer.EndSessionWithResult(ctx, left.ID, sdk.Intervention{Force: true}) // The session may have ended meanwhile.
 		}
 		mustValue(observer.Delete(ctx, sdk.One("once/job")))
 	}()

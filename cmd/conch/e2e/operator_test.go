@@ -67,6 +67,7 @@ func TestLockAndElectionHistoryShowOperatorWhoForcedRelease(t *testing.T) {
 	if !strings.Contains(broken.Err().Error(), operator) {
 		t.Errorf("the holder's error is %q, want it to name %q", broken.Err(), operator)
 	}
+	_ = broken.Unlock(ctx) // confirms the stop, and returns the loss
 	must(t, ann.ResignElection(ctx, "team/primary", leadership.Token(), "it hangs"))
 	must(t, ann.EndSession(ctx, session.ID(), "it hangs"))
 	<-session.Done()
