@@ -20,6 +20,7 @@ var direction = []struct {
 	{"internal/bounds", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/secretfile", nil, "every package may import it"},
+	{"internal/clusterurl", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/textfile", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
@@ -345,7 +346,8 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 }
 
 var importableByAll = []string{
-	"internal/bounds", "internal/memorybudget", "internal/ordered", "internal/secretfile", "internal/shellcmd", "internal/slowlink",
+	"internal/bounds", "internal/clusterurl", "internal/memorybudget", "internal/ordered", "internal/secretfile",
+	"internal/shellcmd", "internal/slowlink",
 	"internal/textfile",
 }
 
