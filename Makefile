@@ -188,7 +188,7 @@ pictures: ## retake the screenshots of the web UI in docs/pictures; needs Chromi
 
 # ---- code that is written by tools -------------------------------------------
 
-generate: ## api/*.pb.go and frontend/etcd/queue/*.pb.go from their protos; needs protoc (apt-get install protobuf-compiler)
+generate: ## the Go code of the protos, and the codec tables of the Python and Node clients; needs protoc (apt-get install protobuf-compiler)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler"; exit 1; }
 	go build -modfile=tools/go.mod -o $(TOOLS)/ google.golang.org/protobuf/cmd/protoc-gen-go \
 		github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto storj.io/drpc/cmd/protoc-gen-go-drpc
@@ -199,6 +199,8 @@ generate: ## api/*.pb.go and frontend/etcd/queue/*.pb.go from their protos; need
 		--go-drpc_opt=protolib=github.com/planetscale/vtprotobuf/codec/drpc \
 		conch.proto
 	PATH="$(TOOLS):$$PATH" protoc -I frontend/etcd/queue --go_out=frontend/etcd/queue --go_opt=paths=source_relative queue.proto
+	go run ./clients/schema
+	$(MAKE) python-client node-client
 
 tzdata: ## the embedded time zone rules from the newest tzdata on PyPI; TZDATA=tzdata==2026.6 selects a version
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \

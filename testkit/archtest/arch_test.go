@@ -117,6 +117,7 @@ var direction = []struct {
 	{"raftnode/...", []string{"internal/record", "raftnode/...", "internal/wire"},
 		"it replicates entries and must know nothing of what is in them"},
 	{"api", nil, "the wire contract depends on nothing"},
+	{"clients/schema", []string{"api"}, "it translates the wire contract for the clients in other languages"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
 	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/issuerprobe", "internal/jobrecord",
 		"internal/pagetimer", "internal/shardworker", "internal/termreason", "internal/wire", "internal/accesstoken", "internal/password"},
