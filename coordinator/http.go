@@ -20,12 +20,13 @@ import (
 
 // newHTTPServer returns the HTTP server of the client port. It serves the web UI, health checks, metrics, backups, and every
 // unary method as JSON under POST /conch.v1.Conch/METHOD. With the path prefix /text, bytes fields are text instead of base64.
-// Each cell's web UI and methods are also available under /cells/NAME/.
+// Each cell's web UI and methods are also available under /cells/NAME/. GET /stream serves DRPC inside a WebSocket.
 func (s *Server) newHTTPServer() *http.Server {
 	mux := http.NewServeMux()
 	hosts := append([]string{s.cfg.ListenClient, s.cfg.AdvertiseClient}, s.cfg.AllowHosts...)
 	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.requiresClientTLS())
 	s.registerProbes(mux)
+	mux.HandleFunc("GET /stream", s.cells.serveWebSocket)
 	mux.Handle("GET /metrics", s.clientPortMetricsHandler())
 	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rbac.Cluster, rbac.Admin, &uploadHandler{
 		uploads: s.cellManager.uploads, onStored: s.cellManager.wake,

@@ -31,6 +31,8 @@ type rpcConn struct {
 	cells *cellRegistry
 	in    *wire.Reader
 	out   *wire.Writer
+	// headers returns the headers of the upgrade to a WebSocket, which show a proxy. It is nil without a WebSocket.
+	headers func() map[string][]string
 
 	// The following fields are only for a stream.
 	peeked  *peekedMessage // the first message, which was read to select the cell; nil once next has returned it
@@ -45,8 +47,15 @@ type peekedMessage struct {
 
 // serveRPC serves the calls on one connection until it ends.
 func (cs *cellRegistry) serveRPC(ctx context.Context, c *clientport.Conn) {
+	cs.serveCalls(ctx, c, c, c, nil)
+}
+
+// serveCalls is like serveRPC, but reads and writes the connection through in and out.
+func (cs *cellRegistry) serveCalls(
+	ctx context.Context, c *clientport.Conn, in io.Reader, out io.Writer, headers func() map[string][]string,
+) {
 	s := cs.defaultCell
-	r := &rpcConn{conn: c, cells: cs, in: wire.NewReader(c, maxMessageBytes), out: wire.NewWriter(c)}
+	r := &rpcConn{conn: c, cells: cs, in: wire.NewReader(in, maxMessageBytes), out: wire.NewWriter(out), headers: headers}
 	err := r.serve(ctx)
 	if drpc.ProtocolError.Has(err) {
 		s.cfg.counters.ProtocolErrors.Inc()
@@ -100,7 +109,9 @@ func (r *rpcConn) setIdleDeadline() {
 	_ = r.conn.SetReadDeadline(time.Now().Add(r.cells.defaultCell.cfg.idleTimeout))
 }
 
-func (r *rpcConn) caller() Caller { return Caller{Address: r.conn.RemoteAddr(), Conn: r.conn} }
+func (r *rpcConn) caller() Caller {
+	return Caller{Address: r.conn.RemoteAddr(), Conn: r.conn, Headers: r.headers}
+}
 
 // next returns the next message of the call, which is valid until the next read.
 func (r *rpcConn) next() ([]byte, error) {

@@ -166,14 +166,17 @@ func (l *Listener) removeConn(c *Conn) {
 	}
 }
 
+// closeAfterPanic must be deferred. It keeps a panic while serving a connection from ending the node.
+func (l *Listener) closeAfterPanic(c *Conn) {
+	if p := recover(); p != nil {
+		l.cfg.Log.Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("panic while serving a connection")
+		_ = c.Close()
+	}
+}
+
 // route runs the TLS handshake, detects the connection's protocol, and passes the connection to the server for that protocol.
 func (l *Listener) route(c *Conn) {
-	defer func() {
-		if p := recover(); p != nil {
-			l.cfg.Log.Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("panic while serving a connection")
-			_ = c.Close()
-		}
-	}()
+	defer l.closeAfterPanic(c)
 	setTCPOptions(c.raw)
 	_ = c.raw.SetDeadline(time.Now().Add(detectTimeout)) // a dead connection fails at the next step
 	if l.cfg.TLS != nil {
