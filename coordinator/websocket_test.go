@@ -74,24 +74,22 @@ func TestStreamInWebSocketWorksWithTLSAndEndsWithReasonWhenNodeStops(t *testing.
 }
 
 func TestStreamInWebSocketChecksCredentialOfHello(t *testing.T) {
-	testnet.Run(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, nil)
-		atNewestLevel(t, c.nodes[0])
-		changePermissions(t, c.nodes[0], credentialChange("root"), grantChange("root", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
-		greet := func(identity string) *api.Error {
-			conn := dialWebSocket(t, testnet.HTTPClient(t), "ws://"+c.addressOf(0), nil)
-			stream := mustValue(api.NewDRPCConchClient(conn).Stream(t.Context()))
-			hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf(identity).Reveal()}}}
-			if err := stream.Send(&api.ClientFrames{Requests: []*api.Request{hello}}); err != nil {
-				t.Fatal(err)
-			}
-			return mustValue(stream.Recv()).GetResponses()[0].GetError()
+	c := newTestCluster(t, 1, nil)
+	atNewestLevel(t, c.nodes[0])
+	changePermissions(t, c.nodes[0], credentialChange("root"), grantChange("root", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
+	greet := func(identity string) *api.Error {
+		conn := dialWebSocket(t, testnet.HTTPClient(t), "ws://"+c.addressOf(0), nil)
+		stream := mustValue(api.NewDRPCConchClient(conn).Stream(t.Context()))
+		hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf(identity).Reveal()}}}
+		if err := stream.Send(&api.ClientFrames{Requests: []*api.Request{hello}}); err != nil {
+			t.Fatal(err)
 		}
-		if e := greet("root"); e != nil {
-			t.Errorf("a hello with a valid token got the error {%v}, want no error", e)
-		}
-		checkRejection(t, "a hello with an unknown token", greet("nobody"), api.Code_UNAUTHENTICATED, "is invalid")
-	})
+		return mustValue(stream.Recv()).GetResponses()[0].GetError()
+	}
+	if e := greet("root"); e != nil {
+		t.Errorf("a hello with a valid token got the error {%v}, want no error", e)
+	}
+	checkRejection(t, "a hello with an unknown token", greet("nobody"), api.Code_UNAUTHENTICATED, "is invalid")
 }
 
 func TestStreamInWebSocketHasLimitsOfPlainStream(t *testing.T) {
