@@ -8,9 +8,9 @@
         lock.check()                     # raises Lost if the lock is no longer held
         lock.put("backup/last", "done")  # sets a key, but only while the lock is held
 
-The environment variable CONCH_ENDPOINTS lists the nodes as host:port, separated by commas. Client("host:port,host:port")
-overrides it. CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
-files for TLS, as for the conch command.
+The environment variable CONCH_URL has the URL that conch access prints. Without a URL, CONCH_ENDPOINTS lists the nodes as host:port,
+separated by commas. Client(url) and Client("host:port,host:port") override them. CONCH_CREDENTIAL_FILE names the file with the access
+token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command.
 
 Background threads renew each lock, and notice when an operator breaks it. If the cluster is unreachable, the client reports
 the lock as lost before the cluster can grant it to another client.
@@ -50,7 +50,7 @@ import weakref
 from collections import deque
 from concurrent.futures import Future
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone, tzinfo
 from pathlib import Path
 from types import FrameType, FunctionType, TracebackType
@@ -1197,24 +1197,287 @@ def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dic
     return labels
 
 
+# ---- _cluster_url.py ----
+# The cluster URL, conch://[KEY][:TOKEN]@HOST[:PORT],HOST[:PORT]/CELL, which has all settings of a client. No error quotes it.
+
+_CLUSTER_NAME = "conch.invalid"  # a name in the certificate of every node, which a client with a cluster key verifies instead of the host
+_DEFAULT_PORT = 7654
+_MAX_URL_ADDRESSES = 64
+
+# The curve P-256 is y^2 = x^3 - 3x + b, modulo a prime.
+_CURVE_PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1
+_CURVE_B = 0x5AC635D8AA3A93E7B3EBBD55769886BC651D06B0CC53B0F63BCE3C3E27D2604B
+
+# The DER of a CA certificate, in hexadecimal. Its signature is a placeholder, because TLS does not verify the signature of a root.
+_ANCHOR_TEMPLATE = (
+    "308201193081ffa003020102020101300a06082a8648ce3d040302"  # version 3, serial number 1, ECDSA with SHA-256
+    "30193117301506035504030c0e436f6e636820{id}"  # the issuer
+    "3020170d3030303130313030303030305a180f39393939313233313233353935395a"  # valid from 2000 to 9999
+    "30193117301506035504030c0e436f6e636820{id}"  # the subject
+    "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}"  # the public key
+    "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff040403020106"  # a CA that signs certificates
+    "30110603551d0e040a0408{id}"  # the key identifier
+    "300a06082a8648ce3d0403020309003006020101020101"  # the signature
+)
+
+
+@dataclass(frozen=True)
+class _ClusterURL:
+    """The parts of a URL. A part that the URL lacks is empty."""
+
+    key: str  # the public key of the cluster's CA
+    token: str = field(repr=False)
+    endpoints: List[str]
+    cell: str
+
+
+def _is_url(endpoints: str) -> bool:
+    """Report whether a text is meant as a URL. Such a text may have a token, even if it is malformed."""
+    return "conch:/" in endpoints.lower() or "@" in endpoints or ":conch_" in endpoints
+
+
+def _parse_url(text: str, variable: str = "") -> _ClusterURL:
+    """Return the parts of a URL. variable is the environment variable that has the URL, if any."""
+
+    def invalid(cause: str) -> ConchError:
+        problem = f"invalid cluster URL: {cause}; copy the whole URL that conch access prints"
+        return ConchError("INVALID_ARGUMENT", f"{variable}: {problem}" if variable else problem)
+
+    text = text.strip(" \t\r\n\"'")
+    parts = _match(r"conch://(?:([^:@]*)(?::([^@]*))?@)?([^/]*)(?:/(.*))?", text)
+    if not parts:
+        raise invalid("it must start with conch://")
+    key, token, addresses, cell = parts.groups("")
+    if not addresses or _match(r"conch://(?:[\w-]{64}|[\w-]*:conch_)[^@]*", text):
+        raise invalid("it ends before the addresses of the nodes")
+    if key and not _is_cluster_key(key):
+        raise invalid("the cluster key is incomplete or mistyped")
+    if token and not _match("conch_[a-z2-7]{16}_[a-z2-7]{52}_[a-z2-7]{7}", token):
+        raise invalid("the access token is incomplete or mistyped")
+    if addresses.count(",") >= _MAX_URL_ADDRESSES:
+        raise invalid(f"it must have at most {_MAX_URL_ADDRESSES} addresses")
+    endpoints = []
+    for number, address in enumerate(addresses.split(","), 1):
+        found = _match(r"(\[[0-9A-Fa-f:.]{2,45}\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)(?::([1-9][0-9]{0,4}))?", address)
+        if not found or int(found[2] or 0) > 65535:
+            raise invalid(f"address {number} must be HOST or HOST:PORT")
+        endpoints.append(f"{found[1]}:{found[2] or _DEFAULT_PORT}")
+    if cell and not _match("[a-z0-9][a-z0-9-]{0,62}", cell):
+        raise invalid("the cell must be 1 to 63 lower-case letters, digits and hyphens")
+    return _ClusterURL(key, token, list(dict.fromkeys(endpoints)), cell)
+
+
+def _match(pattern: str, text: str) -> Optional[re.Match[str]]:
+    return re.fullmatch(pattern, text, re.ASCII | re.DOTALL)
+
+
+def _curve_point(key: str) -> bytes:
+    return base64.urlsafe_b64decode(key + "==")
+
+
+def _is_cluster_key(key: str) -> bool:
+    """Report whether a text is a point on the curve. A mistyped key almost never is one."""
+    if not _match(r"[\w-]{85}[AQgw]", key):
+        return False
+    x, y = divmod(int.from_bytes(_curve_point(key), "big"), 1 << 256)
+    return max(x, y) < _CURVE_PRIME and (x**3 - 3 * x + _CURVE_B - y**2) % _CURVE_PRIME == 0
+
+
+def _trust_anchor(key: str) -> bytes:
+    """Return the CA certificate for a cluster key, as DER."""
+    return bytes.fromhex(_ANCHOR_TEMPLATE.format(id=key[:8].encode().hex(), key=_curve_point(key).hex()))
+
+
+# ---- _credentials.py ----
+# The access token and the TLS settings of a client.
+
+_MAX_TLS_CONTEXTS = 8
+_PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
+_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
+_TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
+_WRONG_KEY = (
+    "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "
+    "or the cluster secret was rotated; get a new URL with conch access"
+)
+
+_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the cluster key, the contents of their files, and their use
+
+
+class _Credentials:
+    """Takes each setting from the client's argument, or else from the URL, or else from the environment.
+
+    Files are read for each connection, since they are renewed. While a file is empty, missing or invalid, its last usable contents apply.
+    """
+
+    def __init__(self, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, url: Optional[_ClusterURL]) -> None:
+        self._token, self._tls, self._has_url = token or (url.token if url else ""), tls, url is not None
+        self.cluster_key = url.key if url and not tls else ""
+        self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
+        self._directory = _working_directory()  # of relative paths, even if the program leaves it
+        self._last_token = ""
+        self._last_tls: Dict[bool, ssl.SSLContext] = {}  # by whether it is for a standby
+        if self._token and not re.fullmatch("[!-~]+", self._token):
+            raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
+        self.tls()  # a file that is missing or invalid at the start is an error
+        self.token()
+
+    def token(self) -> str:
+        if self._token:
+            return self._token
+        try:
+            self._last_token = self._read_token() or self._last_token
+        except (OSError, ValueError):
+            if not self._last_token:
+                raise
+        return self._last_token
+
+    def uses_tls(self) -> bool:
+        return bool(self._tls or self._has_url or self._last_tls or os.environ.get("CONCH_CACERT") or os.environ.get("CONCH_CERT"))
+
+    def may_send_token(self, host: str) -> bool:
+        return self.uses_tls() or self._insecure or _is_loopback(host)
+
+    def certificate(self) -> Optional[ssl.SSLContext]:
+        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
+        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
+
+    def server_name(self, host: str) -> str:
+        """Return the name that the certificate of the node at a host must have."""
+        return _CLUSTER_NAME if self.cluster_key else host
+
+    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
+        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
+        if self._tls or not self.uses_tls():
+            return self._tls
+        try:
+            self._last_tls[standby] = self._read_tls(standby)
+        except (OSError, ValueError):
+            if not self._last_tls:
+                raise
+        return self._last_tls.get(standby) or self._last_tls[not standby]
+
+    def _read(self, variable: str) -> Optional[bytes]:
+        """Return the contents of the file that a variable names, if it is set."""
+        name = os.environ.get(variable)
+        if not name:
+            return None
+        try:
+            with open(self._path(variable), "rb", buffering=0) as f:
+                return f.read()
+        except OSError:
+            if not _SECRET.search(name):
+                raise
+        # Inside the except clause, the OSError with the secret would become the context of this error.
+        raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
+
+    def _path(self, variable: str) -> str:
+        return os.path.join(self._directory, os.environ.get(variable, ""))
+
+    def _read_token(self) -> str:
+        """Return the token in the credential file. Other contents are never sent, because the path may have come to mean another file."""
+        token = (self._read("CONCH_CREDENTIAL_FILE") or b"").decode("utf-8-sig", "replace").strip()
+        if token and not _TOKEN_FORM.fullmatch(token):
+            advice = "" if token.isascii() else ": it must be text in UTF-8"
+            raise ValueError(f"{os.environ.get('CONCH_CREDENTIAL_FILE')} contains neither an access token nor a JWT{advice}")
+        return token
+
+    def _read_tls(self, standby: bool) -> ssl.SSLContext:
+        """Return the context for the cluster key and the files. Unchanged files are parsed once."""
+        # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
+        key_variable = "CONCH_TLS_KEY" if os.environ.get("CONCH_TLS_KEY") else "CONCH_KEY"
+        authorities = None if self.cluster_key else self._read("CONCH_CACERT")
+        certificate = self._read("CONCH_CERT")
+        key = None if certificate is None else self._read(key_variable)
+        contents = self.cluster_key, authorities, certificate, key, standby
+        context = _tls_contexts.get(contents)
+        if not context:
+            context = self._new_tls_context(authorities)
+            if certificate is not None:
+                _load_certificate(context, self._path("CONCH_CERT"), None if key is None else self._path(key_variable))
+            if standby:  # a node gives such a handshake the lowest priority
+                context.set_alpn_protocols(["http/1.1", "conch-standby"])
+            if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
+                _tls_contexts.clear()
+            _tls_contexts[contents] = context
+        return context
+
+    def _new_tls_context(self, authorities: Optional[bytes]) -> ssl.SSLContext:
+        text = None if authorities is None else authorities.decode("ascii", "ignore")  # a byte-order mark would hide the first certificate
+        if text == "":  # ssl would take that for the system's CAs
+            raise ValueError(f"{os.environ.get('CONCH_CACERT')} is empty: CONCH_CACERT must name a file with CA certificates")
+        context = ssl.create_default_context(cadata=_trust_anchor(self.cluster_key) if self.cluster_key else text)
+        # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.verify_flags |= _PARTIAL_CHAIN  # an issuing CA is trusted without its root
+        return context
+
+
+def _load_certificate(context: ssl.SSLContext, certificate: str, key: Optional[str]) -> None:
+    try:
+        context.load_cert_chain(certificate, key)
+    except ssl.SSLError as e:
+        raise ValueError(f"{certificate} with the key {key}: PEM in UTF-8 is needed, without a byte-order mark: {e}") from e
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:  # it was deleted
+        return ""
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 # ---- _config.py ----
-# Reads endpoints, the access token and the TLS files.
+# Reads the settings of a client from its arguments and the environment.
 
 _Endpoints = Union[str, Iterable[str], None]
-_MAX_TLS_CONTEXTS = 8
-_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
-
-_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the contents of their files, and whether they are for a standby
 
 
-def _endpoints_text(given: _Endpoints) -> str:
-    """Return the endpoints that the caller has given, or else those of the environment."""
-    if not isinstance(given, str):
-        listed = list(given or ())
-        if not all([isinstance(endpoint, str) for endpoint in listed]):
-            raise TypeError(f"endpoints is {given!r}, not a list of strings such as 'host:port'")
-        given = ",".join(listed)
-    return given or os.environ.get("CONCH_ENDPOINTS") or "127.0.0.1:7654"
+class _Settings:
+    """Where a client connects, and as whom. An argument overrides the URL, and the URL overrides the other variables."""
+
+    def __init__(self, given: _Endpoints, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, cell: Optional[str]) -> None:
+        url, listed = _choose_url(_join_endpoints(given))
+        self.endpoints = url.endpoints if url and not listed else _read_endpoints(listed or "127.0.0.1:7654")
+        self.cell = cell or (url and url.cell) or os.environ.get("CONCH_CELL", "").strip()
+        self.cluster = frozenset(self.endpoints), self.cell or "default"  # clients that are equal in this share their fencing tokens
+        self.credentials = _Credentials(token, tls, insecure, url)
+        if not self.credentials.uses_tls() and "https://" in listed.lower():
+            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
+
+
+def _join_endpoints(given: _Endpoints) -> str:
+    if isinstance(given, str):
+        return given
+    listed = list(given or ())
+    for endpoint in listed:
+        if not isinstance(endpoint, str):
+            raise TypeError(f"endpoints contains a {type(endpoint).__name__}, so it is not a list of strings such as 'host:port'")
+    return ",".join(listed)
+
+
+def _choose_url(argument: str) -> Tuple[Optional[_ClusterURL], str]:
+    """Return the URL that applies, if any, and the plain endpoints that replace its addresses, if any."""
+    if _is_url(argument):
+        return _parse_url(argument), ""
+    text, listed = os.environ.get("CONCH_URL", "").strip(), os.environ.get("CONCH_ENDPOINTS", "")
+    url = _parse_url(text, "CONCH_URL") if text else None
+    if argument and url:
+        return url, argument
+    other = _parse_url(listed, "CONCH_ENDPOINTS") if _is_url(listed) else None
+    if not url:
+        return other, argument or ("" if other else listed)
+    if listed.strip():
+        endpoints = other.endpoints if other else _read_endpoints(listed)
+        if not {e.lower() for e in endpoints} & {e.lower() for e in url.endpoints}:
+            raise ConchError("INVALID_ARGUMENT", "CONCH_URL and CONCH_ENDPOINTS have no address in common: unset one of them")
+    return url, ""
 
 
 def _read_endpoints(text: str) -> List[str]:
@@ -1232,96 +1495,6 @@ def _read_endpoints(text: str) -> List[str]:
                 raise ConchError("INVALID_ARGUMENT", f"endpoint {one!r}: want host:port")
             endpoints.append(endpoint)
     return endpoints
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
-
-
-class _Credentials:
-    """The access token and the TLS settings of a client. Their files are read at each use, since they are renewed."""
-
-    def __init__(self, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool) -> None:
-        self._token, self._tls = token, tls  # None: as the environment says
-        self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
-
-    def check(self) -> None:
-        """Raise the error of a file that is missing or invalid."""
-        self.tls()
-        self.token()
-
-    def token(self) -> Optional[str]:
-        token = self._token or _token_of_environment()
-        if token and not re.fullmatch("[!-~]+", token):
-            raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
-        return token
-
-    def uses_tls(self) -> bool:
-        return bool(self._tls or os.environ.get("CONCH_CACERT") or os.environ.get("CONCH_CERT"))
-
-    def may_send_token(self, host: str) -> bool:
-        return self.uses_tls() or self._insecure or _is_loopback(host)
-
-    def certificate(self) -> Optional[ssl.SSLContext]:
-        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
-        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
-
-    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
-        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
-        return self._tls or _tls_of_environment(standby)
-
-
-def _read_file(path: Optional[str]) -> Optional[bytes]:
-    if not path:
-        return None
-    try:
-        with open(path, "rb", buffering=0) as f:
-            return f.read()
-    except OSError:
-        if not _SECRET.search(path):
-            raise
-    # Inside the except clause, the OSError with the secret would become the context of this error.
-    raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
-
-
-def _token_of_environment() -> Optional[str]:
-    data = _read_file(os.environ.get("CONCH_CREDENTIAL_FILE"))
-    return None if data is None else data.decode("utf-8-sig", "replace").strip()
-
-
-def _tls_of_environment(standby: bool) -> Optional[ssl.SSLContext]:
-    """Return the context for the files that the environment names. Unchanged files are parsed once."""
-    ca, cert = os.environ.get("CONCH_CACERT"), os.environ.get("CONCH_CERT")
-    if not ca and not cert:
-        return None
-    # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
-    key = (os.environ.get("CONCH_TLS_KEY") or os.environ.get("CONCH_KEY")) if cert else None
-    contents = _read_file(ca), _read_file(cert), _read_file(key), standby
-    context = _tls_contexts.get(contents)
-    if not context:
-        context = _new_tls_context(contents[0], cert, key)
-        if standby:  # a node gives such a handshake the lowest priority
-            context.set_alpn_protocols(["http/1.1", "conch-standby"])
-        if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
-            _tls_contexts.clear()
-        _tls_contexts[contents] = context
-    return context
-
-
-def _new_tls_context(authorities: Optional[bytes], cert: Optional[str], key: Optional[str]) -> ssl.SSLContext:
-    text = None if authorities is None else authorities.decode("ascii", "ignore")  # a byte-order mark would hide the first certificate
-    context = ssl.create_default_context(cadata=text)
-    # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    if cert:
-        try:
-            context.load_cert_chain(cert, key)
-        except ssl.SSLError as e:
-            raise ValueError(f"{cert} with the key {key}: PEM in UTF-8 is needed, without a byte-order mark: {e}") from e
-    return context
 
 
 # ---- _workers.py ----
@@ -1696,7 +1869,8 @@ class _Attempt(_Event):
 class _Dialer:
     """Has one connection attempt at a time for each address. If a request times out in a handshake, the next request continues it."""
 
-    def __init__(self) -> None:
+    def __init__(self, server_name: Callable[[str], str]) -> None:
+        self._server_name = server_name
         self._attempts: Dict[str, _Attempt] = {}  # in progress, by address
         self._unfinished: Dict[str, Tuple[_Connection, ssl.SSLContext]] = {}  # handshakes that no request waits for, by address
 
@@ -1768,7 +1942,7 @@ class _Dialer:
                         connection.stream.connect(target[4])
                         connected = True
                     if tls:
-                        connection.stream.start_tls(tls, _host_of(endpoint))
+                        connection.stream.start_tls(tls, self._server_name(_host_of(endpoint)))
                 return connection
             except InterruptedError:
                 connection.close()
@@ -1864,7 +2038,7 @@ class _Transport:
         # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
         # one from _idle would make the next request, such as the release, connect again.
         self._idle_polls = _IdleConnections()
-        self._dialer = _Dialer()
+        self._dialer = _Dialer(self.credentials.server_name)
         for close in self._idle.close, self._idle_polls.close, self._dialer.close:
             weakref.finalize(self, close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
@@ -2242,7 +2416,7 @@ class _Transport:
         connection, address = kept, ""
         try:
             if not connection:
-                with contextlib.closing(_Dialer()) if idle else contextlib.nullcontext(self._dialer) as dialer:
+                with contextlib.closing(_Dialer(self.credentials.server_name)) if idle else contextlib.nullcontext(self._dialer) as dialer:
                     connection = dialer.connect(endpoint, only, tls, timeout, interrupter, optional, pool, self.timeout())
             address = connection.address
             if host_as_address:
@@ -2264,6 +2438,8 @@ class _Transport:
             reason = str(e) or repr(e)
             if isinstance(e, ConnectionResetError) and self._heard == -math.inf and not self.credentials.uses_tls():
                 reason = "connection closed: if the cluster uses TLS, set CONCH_CACERT"
+            if isinstance(e, ssl.SSLCertVerificationError) and self.credentials.cluster_key:
+                reason = _WRONG_KEY
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {reason}") from e
         reusable = connection.reusable
         try:
@@ -3152,11 +3328,8 @@ class _Runtime:
 class _Runtimes:
     """Gives each process that uses a client a runtime of its own, because a forked process must not use its parent's connections."""
 
-    def __init__(self, endpoints: str, credentials: _Credentials, cell: str) -> None:
-        self._settings = _read_endpoints(endpoints), credentials, cell, _Event()
-        if not credentials.uses_tls() and "https://" in endpoints.lower():
-            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
-        credentials.check()
+    def __init__(self, settings: _Settings) -> None:
+        self._settings = settings.endpoints, settings.credentials, settings.cell, _Event()
         self._runtimes: Dict[int, _Runtime] = {}  # by process ID
 
     @property
@@ -5479,14 +5652,14 @@ class _BaseClient(Generic[_C]):
     ) -> None:
         """Create a client, which connects at its first call. A setting that is not given comes from the environment.
 
-        endpoints: host:port of the nodes, as a list or with commas between them. The client prefers the first node that works.
+        endpoints: the cluster URL that conch access prints, or host:port of the nodes, as a list or with commas between them.
+                   The client prefers the first node that works.
         token:     the access token.
         tls:       the context for TLS connections.
         insecure:  send the access token to other machines even without TLS.
         cell:      the name of the cell (Raft group), if the cluster has several.
         """
-        cell = cell or os.environ.get("CONCH_CELL", "").strip()
-        self._runtimes = _Runtimes(_endpoints_text(endpoints), _Credentials(token, tls, insecure), cell)
+        self._runtimes = _Runtimes(_Settings(endpoints, token, tls, insecure, cell))
 
     @property
     def _transport(self) -> _Transport:
@@ -5816,19 +5989,17 @@ class AsyncClient(_BaseClient[AsyncClaim]):
 # ---- _default.py ----
 # The functions that use the cluster of the environment.
 
-_VARIABLES = "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CACERT", "CONCH_CERT"  # that a client or its connections keep
+_VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"
 _PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
 _default: Optional[Tuple[List[object], Client]] = None  # the client of the functions below, and its class and environment
 
 
 def _default_client() -> Client:
-    """Return the same client while the environment stays the same, so that its limits hold for all callers together."""
+    """Return the same client while the environment stays the same, so that all callers share its connection."""
     global _default
     new_client = getattr(sys.modules.get(_PUBLIC_MODULE), "Client", Client)  # a program's tests may have replaced conch.Client
     origin, default = [new_client, *[os.environ.get(name) for name in _VARIABLES]], _default
-    if default and default[0] == origin:
-        _Credentials(None, None, False).check()
-    else:
+    if not default or default[0] != origin:
         default = _default = origin, new_client()
     return default[1]
 
@@ -5872,7 +6043,7 @@ def lock(
     cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
                 True for async with, and False for acquire().
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().lock(
         name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under, and_=and_, permits=permits, capacity=capacity,
@@ -5910,7 +6081,7 @@ def elect(
 
     The other options are the same as for lock.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().elect(
         name, value, wait=wait, ttl=ttl, priority=priority, preempt=preempt, tenure=tenure, aging=aging,
@@ -5930,7 +6101,7 @@ def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options:
 
     The other options are the same as for elect.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().lead(name, fn, retry=retry, **options)
 
@@ -5968,7 +6139,7 @@ def once(
 
     The other options are the same as for lock.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().once(
         name, job, cron=cron, every=every, at=at, zone=zone, grace=grace, retry=retry, attempts=attempts,
@@ -5983,7 +6154,7 @@ def resize(name: str, capacity: int, *, reason: str = "") -> None:
     new capacity. Callers that still pass the old capacity keep working. reason goes to the audit log.
     If the response is lost, this raises ConchError with the code UNKNOWN_OUTCOME, and the resize may still take effect.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     _default_client().resize(name, capacity, reason=reason)
 
@@ -5991,7 +6162,7 @@ def resize(name: str, capacity: int, *, reason: str = "") -> None:
 def get(key: str) -> Optional[str]:
     """Return the value of a key in the key-value store, or None if the key does not exist.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().get(key)
 

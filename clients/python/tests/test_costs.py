@@ -179,7 +179,7 @@ def test_unchanged_tls_files_are_parsed_once(tmp_path, monkeypatch):
     assert conch.Client()._transport.credentials.tls() is contexts[1]
     os.remove(os.environ["CONCH_CACERT"])
     with pytest.raises(FileNotFoundError):
-        conch.lock("unused")
+        conch.Client()
 
 
 def test_the_connections_of_a_burst_are_closed_one_by_one(monkeypatch):

@@ -33,9 +33,9 @@ func TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles(t *testing
 		t.Run(client.name, func(t *testing.T) {
 			programs.Require(t, client.name)
 			for _, x := range []struct{ what, token, authority, want string }{
-				{"plain text", "secret\n", authority, "Bearer secret"},
-				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" +
-					strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
+				{"plain text", "conch_secret\n", authority, "Bearer conch_secret"},
+				{"a byte-order mark and CRLF", "\ufeffconch_secret \r\n", "\ufeff" +
+					strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer conch_secret"},
 				{"UTF-16", wide("secret\r\n"), authority, "must be text in UTF-8"},
 			} {
 				dir := t.TempDir()

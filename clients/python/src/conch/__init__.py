@@ -7,9 +7,9 @@
         lock.check()                     # raises Lost if the lock is no longer held
         lock.put("backup/last", "done")  # sets a key, but only while the lock is held
 
-The environment variable CONCH_ENDPOINTS lists the nodes as host:port, separated by commas. Client("host:port,host:port")
-overrides it. CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
-files for TLS, as for the conch command.
+The environment variable CONCH_URL has the URL that conch access prints. Without a URL, CONCH_ENDPOINTS lists the nodes as host:port,
+separated by commas. Client(url) and Client("host:port,host:port") override them. CONCH_CREDENTIAL_FILE names the file with the access
+token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command.
 
 Background threads renew each lock, and notice when an operator breaks it. If the cluster is unreachable, the client reports
 the lock as lost before the cluster can grant it to another client.

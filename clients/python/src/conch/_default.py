@@ -8,25 +8,22 @@ from typing import Callable, Iterable, List, Mapping, Optional, Tuple
 
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
-from ._config import _Credentials
 from ._events import _T
 from ._job_result import JobRun, _JobOutcome
 from ._options import Unpack, _Duration, _OnLost, _suggests_wait
 from ._zone_name import _Zone
 
-_VARIABLES = "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CACERT", "CONCH_CERT"  # that a client or its connections keep
+_VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"
 _PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
 _default: Optional[Tuple[List[object], Client]] = None  # the client of the functions below, and its class and environment
 
 
 def _default_client() -> Client:
-    """Return the same client while the environment stays the same, so that its limits hold for all callers together."""
+    """Return the same client while the environment stays the same, so that all callers share its connection."""
     global _default
     new_client = getattr(sys.modules.get(_PUBLIC_MODULE), "Client", Client)  # a program's tests may have replaced conch.Client
     origin, default = [new_client, *[os.environ.get(name) for name in _VARIABLES]], _default
-    if default and default[0] == origin:
-        _Credentials(None, None, False).check()
-    else:
+    if not default or default[0] != origin:
         default = _default = origin, new_client()
     return default[1]
 
@@ -70,7 +67,7 @@ def lock(
     cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
                 True for async with, and False for acquire().
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().lock(
         name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under, and_=and_, permits=permits, capacity=capacity,
@@ -108,7 +105,7 @@ def elect(
 
     The other options are the same as for lock.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().elect(
         name, value, wait=wait, ttl=ttl, priority=priority, preempt=preempt, tenure=tenure, aging=aging,
@@ -128,7 +125,7 @@ def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options:
 
     The other options are the same as for elect.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().lead(name, fn, retry=retry, **options)
 
@@ -166,7 +163,7 @@ def once(
 
     The other options are the same as for lock.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().once(
         name, job, cron=cron, every=every, at=at, zone=zone, grace=grace, retry=retry, attempts=attempts,
@@ -181,7 +178,7 @@ def resize(name: str, capacity: int, *, reason: str = "") -> None:
     new capacity. Callers that still pass the old capacity keep working. reason goes to the audit log.
     If the response is lost, this raises ConchError with the code UNKNOWN_OUTCOME, and the resize may still take effect.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     _default_client().resize(name, capacity, reason=reason)
 
@@ -189,6 +186,6 @@ def resize(name: str, capacity: int, *, reason: str = "") -> None:
 def get(key: str) -> Optional[str]:
     """Return the value of a key in the key-value store, or None if the key does not exist.
 
-    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
     return _default_client().get(key)

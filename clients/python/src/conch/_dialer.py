@@ -6,7 +6,7 @@ import contextlib
 import errno
 import socket
 import ssl
-from typing import Any, Dict, Optional, Tuple
+from typing import Any, Callable, Dict, Optional, Tuple
 
 from ._clock import _now
 from ._connections import (
@@ -42,7 +42,8 @@ class _Attempt(_Event):
 class _Dialer:
     """Has one connection attempt at a time for each address. If a request times out in a handshake, the next request continues it."""
 
-    def __init__(self) -> None:
+    def __init__(self, server_name: Callable[[str], str]) -> None:
+        self._server_name = server_name
         self._attempts: Dict[str, _Attempt] = {}  # in progress, by address
         self._unfinished: Dict[str, Tuple[_Connection, ssl.SSLContext]] = {}  # handshakes that no request waits for, by address
 
@@ -114,7 +115,7 @@ class _Dialer:
                         connection.stream.connect(target[4])
                         connected = True
                     if tls:
-                        connection.stream.start_tls(tls, _host_of(endpoint))
+                        connection.stream.start_tls(tls, self._server_name(_host_of(endpoint)))
                 return connection
             except InterruptedError:
                 connection.close()

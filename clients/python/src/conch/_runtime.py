@@ -6,7 +6,7 @@ import math
 import os
 from typing import Callable, Dict
 
-from ._config import _Credentials, _read_endpoints
+from ._config import _Settings
 from ._errors import ConchError, _client_closed
 from ._events import _T, _Event, _Gate
 from ._limits import _MAX_CHECKS, _MAX_LOCK_POLLS, _MAX_POLLS, _MAX_REQUESTS, _descriptor_limit
@@ -65,11 +65,8 @@ class _Runtime:
 class _Runtimes:
     """Gives each process that uses a client a runtime of its own, because a forked process must not use its parent's connections."""
 
-    def __init__(self, endpoints: str, credentials: _Credentials, cell: str) -> None:
-        self._settings = _read_endpoints(endpoints), credentials, cell, _Event()
-        if not credentials.uses_tls() and "https://" in endpoints.lower():
-            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
-        credentials.check()
+    def __init__(self, settings: _Settings) -> None:
+        self._settings = settings.endpoints, settings.credentials, settings.cell, _Event()
         self._runtimes: Dict[int, _Runtime] = {}  # by process ID
 
     @property

@@ -11,11 +11,12 @@ import math
 import os
 import re
 import socket
+import ssl
 import weakref
 from typing import Any, Callable, Dict, List, Mapping, Optional, Set, Tuple, Union
 
 from ._clock import _now, _random
-from ._config import _Credentials, _read_endpoints
+from ._config import _read_endpoints
 from ._connection_search import _SEARCH_INTERVAL, _ConnectionSearch
 from ._connections import (
     _addresses,
@@ -33,6 +34,7 @@ from ._connections import (
     _Prepare,
     _rotate_addresses,
 )
+from ._credentials import _WRONG_KEY, _Credentials
 from ._dialer import _ConnectTimeout, _Dialer
 from ._errors import ConchError, _forked
 from ._events import _Event, _pause
@@ -91,7 +93,7 @@ class _Transport:
         # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
         # one from _idle would make the next request, such as the release, connect again.
         self._idle_polls = _IdleConnections()
-        self._dialer = _Dialer()
+        self._dialer = _Dialer(self.credentials.server_name)
         for close in self._idle.close, self._idle_polls.close, self._dialer.close:
             weakref.finalize(self, close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
         transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
@@ -469,7 +471,7 @@ class _Transport:
         connection, address = kept, ""
         try:
             if not connection:
-                with contextlib.closing(_Dialer()) if idle else contextlib.nullcontext(self._dialer) as dialer:
+                with contextlib.closing(_Dialer(self.credentials.server_name)) if idle else contextlib.nullcontext(self._dialer) as dialer:
                     connection = dialer.connect(endpoint, only, tls, timeout, interrupter, optional, pool, self.timeout())
             address = connection.address
             if host_as_address:
@@ -491,6 +493,8 @@ class _Transport:
             reason = str(e) or repr(e)
             if isinstance(e, ConnectionResetError) and self._heard == -math.inf and not self.credentials.uses_tls():
                 reason = "connection closed: if the cluster uses TLS, set CONCH_CACERT"
+            if isinstance(e, ssl.SSLCertVerificationError) and self.credentials.cluster_key:
+                reason = _WRONG_KEY
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {reason}") from e
         reusable = connection.reusable
         try:
