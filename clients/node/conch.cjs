@@ -11,9 +11,9 @@
  *
  * In Node 24 and TypeScript a block can hold the lock: `await using lock = await conch.lock("backup");`
  *
- * CONCH_ENDPOINTS lists the nodes (host:port, with commas between them), or pass them to new Client. As for the conch
- * command, CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
- * files for TLS. If the cluster does not respond, a lock counts as lost before the cluster can give it to another client.
+ * Set CONCH_URL to the URL that conch access prints, or pass it to new Client. Without a URL, CONCH_ENDPOINTS lists the nodes
+ * (host:port, with commas between them), CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and
+ * CONCH_KEY name the files for TLS. If the cluster does not respond, a lock counts as lost before another client can get it.
  */
 
 // Generated from the modules in src by make node-client. Do not edit.
@@ -152,10 +152,10 @@
 /**
  * The settings of a Client. Environment variables provide the settings that are not given.
  * @typedef {object} ClientOptions
- * @property {string} [token] The access token; by default the content of the file that CONCH_CREDENTIAL_FILE names.
- * @property {TLS} [tls] Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
+ * @property {string} [token] The access token; by default the token in the URL, or else in the file that CONCH_CREDENTIAL_FILE names.
+ * @property {TLS} [tls] Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
- * @property {string} [cell] The name of the cell; by default the value of CONCH_CELL, or else "default".
+ * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
  * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
  */
 
@@ -168,9 +168,9 @@ const node_perf_hooks = require('node:perf_hooks');
 const promises = require('node:timers/promises');
 const node_worker_threads = require('node:worker_threads');
 const node_dns = require('node:dns');
+const http = require('node:http');
 const net = require('node:net');
 const tls = require('node:tls');
-const http = require('node:http');
 const node_crypto = require('node:crypto');
 const node_path = require('node:path');
 
@@ -723,188 +723,6 @@ class Route {
   }
 }
 
-// TLS settings, parsed once for all clients of the process. Parsing the system's CA bundle takes about 100 ms.
-
-
-const maxCached = 16; // contexts, and files
-const settledMs = 2_000; // a younger file may change again without a change of its timestamps
-const secretPattern = /^[\s"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s; // an access token, a JWT, or PEM text, also in base64
-
-/** @type {Map<string, { version: string, text: string }>} */
-const cachedFiles = new Map();
-/** @type {{ settings: TLS, options: object }[]} */
-let cachedContexts = []; // most recently used first
-let lastContextID = 0;
-
-/**
- * Returns the result of a file operation. Its error does not show a secret that the user has given in place of the file's name.
- * @template T @param {string} file @param {(file: string) => T} operation
- */
-function accessFile(file, operation) {
-  try {
-    return operation(file);
-  } catch (error) {
-    if (!secretPattern.test(file)) throw error;
-    const message = "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read";
-    throw new ConchError("INVALID_ARGUMENT", message);
-  }
-}
-
-/** Returns the text of a file, without a byte order mark. @param {string} file */
-const readText = (file) => accessFile(file, (name) => node_fs.readFileSync(name, "utf8")).replace(/^\uFEFF/, "");
-
-/** Is readText, but reads a file again only if it has changed. @param {string | undefined} file */
-function readCached(file) {
-  if (!file) return undefined;
-  const { ino, size, mtimeMs, ctimeMs } = accessFile(file, (name) => node_fs.statSync(name));
-  const version = `${ino} ${size} ${mtimeMs} ${ctimeMs}`;
-  const cached = cachedFiles.get(file);
-  if (cached?.version === version) return cached.text;
-  const text = readText(file);
-  if (cachedFiles.size >= maxCached) cachedFiles.clear();
-  if (Date.now() - ctimeMs > settledMs) cachedFiles.set(file, { version, text });
-  return text;
-}
-
-/** Returns the TLS settings in the files that the environment names, if any. @returns {TLS | undefined} */
-function readTLSFiles() {
-  const { CONCH_CACERT, CONCH_CERT } = process.env;
-  if (!CONCH_CACERT && !CONCH_CERT) return undefined;
-  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
-  const keyFile = CONCH_CERT && (process.env.CONCH_TLS_KEY || process.env.CONCH_KEY);
-  return { ca: readCached(CONCH_CACERT), cert: readCached(CONCH_CERT), key: readCached(keyFile) };
-}
-
-/**
- * Returns the options of a connection for TLS settings. contextID keeps the attempts with different settings apart.
- * @param {TLS} settings
- */
-function secureOptions(settings) {
-  const copy = { ...settings }; // the caller may replace a certificate in its object
-  const entry = cachedContexts.find((cached) => node_util.isDeepStrictEqual(cached.settings, copy)) ?? parseSettings(copy);
-  cachedContexts = [entry, ...cachedContexts.filter((other) => other !== entry)].slice(0, maxCached);
-  return entry.options;
-}
-
-/** @param {TLS} settings */
-function parseSettings(settings) {
-  const secureContext = tls.createSecureContext(settings);
-  lastContextID++;
-  return { settings, options: { secureContext, ...settings, contextID: lastContextID } };
-}
-
-// The settings of a client, from its arguments and the environment.
-
-
-/** The address of a node. */
-class Endpoint {
-  /** @param {string} given host:port, or the URL of a node. */
-  constructor(given) {
-    this.text = given.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
-    const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(this.text) ?? [];
-    if (!(Number(port) > 0 && Number(port) < 65536)) {
-      throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(given)}: want host:port`);
-    }
-    this.host = ipv6 ?? name;
-    this.port = port;
-  }
-
-  get isLoopback() {
-    return this.host === "localhost" || this.host === "::1" || (net.isIPv4(this.host) && this.host.startsWith("127."));
-  }
-}
-
-/** Parses a list of host:port in all forms that the conch command accepts. @param {string} text */
-function parseEndpoints(text) {
-  const unquote = (/** @type {string} */ part) =>
-    part
-      .trim()
-      .replace(/^(["'])(.*)\1$/, "$2")
-      .trim();
-  const parts = unquote(text).split(/[,;]/).map(unquote);
-  if (parts.length > 1 && !parts.at(-1)) parts.pop();
-  return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
-}
-
-/** Returns the endpoints as one text. @param {string | readonly string[] | undefined} endpoints */
-function joinEndpoints(endpoints) {
-  if (!endpoints) return process.env.CONCH_ENDPOINTS || "127.0.0.1:7654";
-  if (typeof endpoints === "string") return endpoints;
-  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== "string")) {
-    throw new TypeError("the endpoints must be a string or a list of strings, followed by the options");
-  }
-  if (!endpoints.length) throw new ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: give at least one host:port");
-  return endpoints.join(",");
-}
-
-// A token may also be a Buffer, and a cell a number.
-const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", cell: "any", logger: "any" };
-
-/** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
-function checkedLogger(logger) {
-  if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
-  throw new TypeError("Client: logger must have the methods info and warn, as console does");
-}
-
-/** Where a client connects, and how it authenticates. */
-class Config {
-  #options;
-
-  /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
-  constructor(endpoints, options) {
-    const text = joinEndpoints(endpoints);
-    const { cell, logger } = readOptions("Client", options, clientOptionTypes);
-    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
-    this.logger = checkedLogger(logger);
-    this.endpoints = parseEndpoints(text);
-    this.cell = cell || process.env.CONCH_CELL?.trim();
-    const { tls } = this.#readCredentials(); // a file that is missing or invalid now is an error of the caller
-    if (!tls && /https:\/\//i.test(text)) {
-      throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
-    }
-  }
-
-  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
-  credentialsFor(endpoint) {
-    let credentials;
-    try {
-      credentials = this.#readCredentials();
-    } catch (error) {
-      // The files are probably being renewed, so the request is retried.
-      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
-    }
-    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#insecure) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
-    }
-    return credentials;
-  }
-
-  get #insecure() {
-    return this.#options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? "");
-  }
-
-  readToken() {
-    const tokenFile = process.env.CONCH_CREDENTIAL_FILE;
-    return this.#options.token ?? (tokenFile ? readText(tokenFile).trim() : undefined);
-  }
-
-  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
-  readCertificate() {
-    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
-    const tls = this.#options.tls ?? readTLSFiles();
-    return tls?.cert ?? tls?.pfx;
-  }
-
-  #readCredentials() {
-    const tls = this.#options.tls ?? readTLSFiles();
-    const token = this.readToken();
-    if (token && !/^[!-~]+$/.test(token)) {
-      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
-    }
-    return { tls: tls && secureOptions(tls), token };
-  }
-}
-
 // The connections that all clients of the process share, and how they are opened without adding load to a slow node.
 
 
@@ -1404,6 +1222,212 @@ class ConnectionSearch {
   }
 }
 
+// The URL that holds a client's settings: conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]. No error quotes it.
+
+
+/** The name in the certificate of every node. A client with a cluster key verifies it instead of the host. */
+const clusterServerName = "conch.invalid";
+
+const defaultPort = 7654;
+const maxAddresses = 64;
+const addressPattern = /^(\[[\dA-Fa-f:.]{2,45}\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)(?::([1-9]\d{0,4}))?$/;
+const curvePrime = 0xffffffff00000001000000000000000000000000ffffffffffffffffffffffffn; // of P-256
+const curveB = 0x5ac635d8aa3a93e7b3ebbd55769886bc651d06b0cc53b0f63bce3c3e27d2604bn;
+
+// A CA certificate with a placeholder for its signature, which TLS does not verify in a root. internal/clusterurl explains the fields.
+const anchorTemplate =
+  "308201193081ffa003020102020101300a06082a8648ce3d04030230193117301506035504030c0e436f6e636820{id}" +
+  "3020170d3030303130313030303030305a180f39393939313233313233353935395a30193117301506035504030c0e436f6e636820{id}" +
+  "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}" +
+  "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff04040302010630110603551d0e040a0408{id}" +
+  "300a06082a8648ce3d0403020309003006020101020101";
+
+/** Reports whether a text is meant as a URL, so that it may contain a token. @param {string} text */
+const isClusterUrl = (text) => /conch:\/|@|:conch_/i.test(text);
+
+/** A mistyped key is almost never a point on the curve, so that test serves as a checksum. @param {string} key */
+function isClusterKey(key) {
+  if (!/^[\w-]{85}[AQgw]$/.test(key)) return false;
+  const hex = Buffer.from(key, "base64url").toString("hex");
+  const [x, y] = [BigInt(`0x${hex.slice(0, 64)}`), BigInt(`0x${hex.slice(64)}`)];
+  return x < curvePrime && y < curvePrime && (x * x * x - 3n * x + curveB - y * y) % curvePrime === 0n;
+}
+
+/**
+ * Returns the parts of a URL. A part that the URL lacks is empty.
+ * @param {string} given @param {string} [variable] The environment variable that has the URL.
+ */
+function parseClusterUrl(given, variable) {
+  /** @param {string} cause */
+  const malformed = (cause) => {
+    const message = `invalid cluster URL: ${cause}; copy the whole URL that conch access prints`;
+    return new ConchError("INVALID_ARGUMENT", variable ? `${variable}: ${message}` : message);
+  };
+  const text = given.replace(/^[ \t\r\n"']+|[ \t\r\n"']+$/g, "");
+  const parts = /^conch:\/\/(?:([^:@]*)(?::([^@]*))?@)?([^/]*)(?:\/(.*))?$/s.exec(text);
+  if (!parts) throw malformed("it must start with conch://");
+  const [, key = "", token = "", addressList, cell = ""] = parts;
+  if (!addressList || /^conch:\/\/(?:[\w-]{64}|[\w-]*:conch_)[^@]*$/.test(text)) {
+    throw malformed("it ends before the addresses of the nodes");
+  }
+  if (key && !isClusterKey(key)) throw malformed("the cluster key is incomplete or mistyped");
+  if (token && !/^conch_[a-z2-7]{16}_[a-z2-7]{52}_[a-z2-7]{7}$/.test(token)) throw malformed("the access token is incomplete or mistyped");
+  const addresses = addressList.split(",");
+  if (addresses.length > maxAddresses) throw malformed(`it must have at most ${maxAddresses} addresses`);
+  const endpoints = addresses.map((address, i) => {
+    const [, host, port = defaultPort] = addressPattern.exec(address) ?? [];
+    if (!host || Number(port) > 65535) throw malformed(`address ${i + 1} must be HOST or HOST:PORT`);
+    return `${host}:${port}`;
+  });
+  if (cell && !/^[a-z\d][a-z\d-]{0,62}$/.test(cell)) throw malformed("the cell must be 1 to 63 lower-case letters, digits and hyphens");
+  return { key, token, endpoints: [...new Set(endpoints)], cell };
+}
+
+/** Returns the DER of the only CA that a client with a cluster key trusts. @param {string} key */
+function trustAnchor(key) {
+  const id = Buffer.from(key.slice(0, 8)).toString("hex");
+  return Buffer.from(anchorTemplate.replaceAll("{id}", id).replace("{key}", Buffer.from(key, "base64url").toString("hex")), "hex");
+}
+
+// The access token and the TLS options of a connection, from the settings and the files that they name.
+
+
+const maxContexts = 16;
+const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
+
+/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+let contexts = []; // most recently used first
+let lastContextID = 0;
+
+/** @param {string} label @param {Buffer} der */
+const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
+
+/**
+ * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
+ * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
+ * @param {string} pem
+ */
+function trustIssuingCAs(pem) {
+  if (process.versions.deno) return pem;
+  return pem.replace(certificatePattern, (certificate) => {
+    const parsed = new node_crypto.X509Certificate(certificate);
+    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
+  });
+}
+
+/** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
+function tlsOptions(given) {
+  let entry = contexts.find((cached) => node_util.isDeepStrictEqual(cached.given, given));
+  if (!entry) {
+    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
+    lastContextID++;
+    entry = { given, options: { secureContext: tls.createSecureContext(options), ...options, contextID: lastContextID } };
+  }
+  contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
+  return entry.options;
+}
+
+/** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
+const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+
+/** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
+class Credentials {
+  #settings;
+  /** @type {string | undefined} */
+  #token;
+  /** @type {object | undefined} */
+  #tls;
+
+  /** @param {ReturnType<typeof readSettings>} settings */
+  constructor(settings) {
+    this.#settings = settings;
+  }
+
+  /** It throws only if a file has never been usable. */
+  read() {
+    try {
+      this.#tls = this.#readTls();
+    } catch (error) {
+      if (!this.#tls) throw error;
+    }
+    try {
+      this.#token = this.#readToken() || this.#token;
+    } catch (error) {
+      if (!this.#token) throw error;
+    }
+    return { token: this.#token, tls: this.#tls };
+  }
+
+  #readToken() {
+    const { token, tokenFile } = this.#settings;
+    const text = token ?? readText(tokenFile)?.trim();
+    if (text && !/^[!-~]+$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    // A path under /proc can come to name a file of another program, whose contents must not leave this machine.
+    if (text && !token && !/^(conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*)$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", `${tokenFile} contains neither an access token nor a JWT`);
+    }
+    return text;
+  }
+
+  #readTls() {
+    const { tls, tlsFiles, clusterKey } = this.#settings;
+    if (!tls) return undefined;
+    const given = { ...tls };
+    for (const [option, file] of Object.entries(tlsFiles)) {
+      given[option] = readText(file);
+      if (given[option]?.includes("-----END ") === false) {
+        throw new ConchError("INVALID_ARGUMENT", `${file} contains no certificate or key in PEM format`);
+      }
+    }
+    if (clusterKey) Object.assign(given, { ca: toPem("CERTIFICATE", trustAnchor(clusterKey)), servername: clusterServerName });
+    return tlsOptions(given);
+  }
+}
+
+/** The reason why a client with a cluster key cannot verify a node. */
+const wrongClusterKey =
+  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
+  "rotated; get a new URL with conch access";
+
+/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
+const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
+
+// The addresses of nodes, as users write them.
+
+
+/** The address of a node. */
+class Endpoint {
+  /** @param {string} given host:port, or the URL of a node. */
+  constructor(given) {
+    this.text = given.replace(/^https?:\/\/(.*?)\/?$/i, "$1");
+    const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/\s]+)):(\d{1,5})$/.exec(this.text) ?? [];
+    if (!(Number(port) > 0 && Number(port) < 65536)) {
+      throw new ConchError("INVALID_ARGUMENT", `endpoint ${JSON.stringify(given)}: want host:port`);
+    }
+    this.host = ipv6 ?? name;
+    this.port = Number(port);
+  }
+
+  get isLoopback() {
+    return this.host === "localhost" || this.host === "::1" || (net.isIPv4(this.host) && this.host.startsWith("127."));
+  }
+}
+
+/** Parses a list of host:port in all forms that the conch command accepts. @param {string} text */
+function parseEndpoints(text) {
+  const unquote = (/** @type {string} */ part) =>
+    part
+      .trim()
+      .replace(/^(["'])(.*)\1$/, "$2")
+      .trim();
+  const parts = unquote(text).split(/[,;]/).map(unquote);
+  if (parts.length > 1 && !parts.at(-1)) parts.pop();
+  return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
+}
+
 // The JSON form of the wire protocol: paths, responses and values.
 
 
@@ -1597,12 +1621,14 @@ class Transport {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
           const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
+          if (this.#config.hasClusterKey && error.cause && isUnverified(error.cause)) error.message = `${endpoint}: ${wrongClusterKey}`;
           if (!error.cause) silentNodes.clear(); // a node has responded
           else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
           // Time in which the event loop was blocked is no silence of the nodes.
           start += Math.max(0, now() - Math.max(sent + attemptMs, this.#extendedUntil));
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
-          if (leftMs <= 0) {
+          const isWrongKey = [...silentNodes.values()].some(({ message }) => message.includes(wrongClusterKey));
+          if (leftMs <= 0 || (isWrongKey && this.#respondedAt === -Infinity && silentNodes.size === this.#endpoints.length)) {
             this.#gaveUpAt = now();
             if (!silentNodes.size) throw error;
             throw new ConchError("UNAVAILABLE", describeSilence(silentNodes));
@@ -2020,6 +2046,153 @@ class Cleanups {
       failures = succeeded ? 0 : failures + 1;
     }
     this.#running = false;
+  }
+}
+
+// The settings of a client, from its arguments, the cluster URL and the environment, in that order of precedence.
+
+
+// An access token, a JWT, a cluster URL, or PEM text, also in base64.
+const secretPattern = /^[\s"']*(Bearer\s+)?(conch_|conch:\/\/|eyJ|LS0tLS1).{50}|-----(BEGIN|END)/s;
+
+// A token may also be a Buffer, and a cell a number.
+const clientOptionTypes = { token: "any", tls: "object", insecure: "boolean", cell: "any", logger: "any" };
+
+/** Returns the endpoints as one text, which is empty if there are none. @param {string | readonly string[] | undefined} endpoints */
+function joinEndpoints(endpoints) {
+  if (!endpoints) return "";
+  if (typeof endpoints === "string") return endpoints;
+  if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== "string")) {
+    throw new TypeError("the endpoints must be a string or a list of strings, followed by the options");
+  }
+  if (!endpoints.length) throw new ConchError("INVALID_ARGUMENT", "the list of endpoints is empty: give at least one host:port");
+  return endpoints.join(",");
+}
+
+/** Parses either a URL or a list of endpoints. @param {string} text @param {string} [variable] */
+function parseLocation(text, variable) {
+  const url = isClusterUrl(text) ? parseClusterUrl(text, variable) : undefined;
+  return { url, endpoints: url?.endpoints ?? parseEndpoints(text).map((endpoint) => endpoint.text), asksForTls: /https:\/\//i.test(text) };
+}
+
+/** Returns the endpoints, and the URL that provides the other settings. @param {string} argument */
+function locateCluster(argument) {
+  const { CONCH_URL = "", CONCH_ENDPOINTS = "" } = process.env;
+  if (isClusterUrl(argument)) return parseLocation(argument);
+  if (!CONCH_URL.trim()) return parseLocation(argument || CONCH_ENDPOINTS || "127.0.0.1:7654", "CONCH_ENDPOINTS");
+  const url = parseClusterUrl(CONCH_URL, "CONCH_URL");
+  if (argument) return { ...parseLocation(argument), url };
+  if (CONCH_ENDPOINTS.trim()) {
+    const listed = parseLocation(CONCH_ENDPOINTS, "CONCH_ENDPOINTS").endpoints.map((endpoint) => endpoint.toLowerCase());
+    if (!url.endpoints.some((endpoint) => listed.includes(endpoint.toLowerCase()))) {
+      throw new ConchError("INVALID_ARGUMENT", "CONCH_URL and CONCH_ENDPOINTS have no address in common: unset one of them");
+    }
+  }
+  return { url, endpoints: url.endpoints, asksForTls: true };
+}
+
+/** Returns an absolute path, because the program may change its directory. @param {string | undefined} file */
+function absolutePath(file) {
+  if (!file) return undefined;
+  if (!secretPattern.test(file) || node_fs.existsSync(file)) return node_path.resolve(file);
+  const message = "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read";
+  throw new ConchError("INVALID_ARGUMENT", message);
+}
+
+/** Returns the files for TLS that the environment names. @param {boolean} hasClusterKey */
+function findTlsFiles(hasClusterKey) {
+  const { CONCH_CACERT, CONCH_CERT, CONCH_TLS_KEY, CONCH_KEY } = process.env;
+  // conch passes the key to its commands as CONCH_TLS_KEY, because CONCH_KEY may be the key of an event.
+  const key = absolutePath(CONCH_CERT && (CONCH_TLS_KEY || CONCH_KEY));
+  return { ca: hasClusterKey ? undefined : absolutePath(CONCH_CACERT), cert: absolutePath(CONCH_CERT), key };
+}
+
+/**
+ * Returns where a client connects, and how it authenticates, as plain data.
+ * @param {string | readonly string[] | undefined} given @param {ClientOptions} clientOptions
+ */
+function readSettings(given, clientOptions) {
+  const argument = joinEndpoints(given);
+  const options = readOptions("Client", clientOptions, clientOptionTypes);
+  const { url, endpoints, asksForTls } = locateCluster(argument);
+  const token = (options.token ?? (url?.token || undefined))?.toString();
+  const clusterKey = url && !options.tls?.ca && !options.tls?.secureContext ? url.key : "";
+  /** @type {Record<string, string | undefined>} */
+  const tlsFiles = options.tls ? {} : findTlsFiles(Boolean(clusterKey));
+  const usesTls = options.tls || url || tlsFiles.ca || tlsFiles.cert;
+  if (asksForTls && !usesTls) {
+    throw new ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT");
+  }
+  return {
+    endpoints,
+    cell: String(options.cell || url?.cell || process.env.CONCH_CELL?.trim() || ""),
+    /** @type {string | undefined} */
+    token,
+    tokenFile: token === undefined ? absolutePath(process.env.CONCH_CREDENTIAL_FILE) : undefined,
+    /** The options for TLS that come from no file; undefined without TLS. @type {Record<string, any> | undefined} */
+    tls: usesTls ? { ...options.tls } : undefined,
+    tlsFiles,
+    clusterKey,
+    /** @type {boolean} */
+    insecure: options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? ""),
+  };
+}
+
+/** Returns the logger if it is usable. @param {ClientOptions["logger"]} logger */
+function checkedLogger(logger) {
+  if (!logger || (typeof logger.info === "function" && typeof logger.warn === "function")) return logger;
+  throw new TypeError("Client: logger must have the methods info and warn, as console does");
+}
+
+/** Where a client connects, and how it authenticates. */
+class Config {
+  #options;
+  #settings;
+  #credentials;
+
+  /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
+  constructor(endpoints, options) {
+    this.#settings = readSettings(endpoints, options);
+    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
+    this.logger = checkedLogger(this.#options.logger);
+    this.endpoints = parseEndpoints(this.#settings.endpoints.join(","));
+    this.cell = this.#settings.cell;
+    this.hasClusterKey = Boolean(this.#settings.clusterKey);
+    this.#credentials = new Credentials(this.#settings);
+    this.#credentials.read(); // a file that is missing or invalid now is an error of the caller
+  }
+
+  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
+  credentialsFor(endpoint) {
+    let credentials;
+    try {
+      credentials = this.#readCredentials();
+    } catch (error) {
+      // The files are probably being renewed, so the request is retried.
+      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
+    }
+    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#settings.insecure) {
+      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
+    }
+    return credentials;
+  }
+
+  readToken() {
+    return this.#readCredentials().token;
+  }
+
+  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
+  readCertificate() {
+    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
+    const tls = this.#readCredentials().tls;
+    return tls?.cert ?? tls?.pfx;
+  }
+
+  #readCredentials() {
+    const { token, tls } = this.#options;
+    if (token) this.#settings.token = String(token);
+    if (tls) this.#settings.tls = tls;
+    return this.#credentials.read();
   }
 }
 
@@ -4604,7 +4777,7 @@ class Client {
 
   /**
    * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
-   * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
+   * @param {string | readonly string[]} [endpoints] A URL from conch access, or host:port as a list or with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {
@@ -4726,7 +4899,7 @@ class Client {
 // The public names, and the functions that use the client of the environment.
 
 
-const settingVariables = ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
+const settingVariables = ["CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
@@ -4747,7 +4920,7 @@ const callDefault = (method, name, rest) => Reflect.apply(defaultClient()[method
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<LockOptions>}
  */
 const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lock", name, rest);
@@ -4758,7 +4931,7 @@ const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) =>
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<ElectOptions>}
  */
 const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("elect", name, rest);
@@ -4771,7 +4944,7 @@ const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) =
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
  * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */
 const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lead", name, rest);
@@ -4782,7 +4955,7 @@ const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) =>
  * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
  * that could not be recorded, and the clock skew of a job that failed.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @template T
  * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
@@ -4796,7 +4969,7 @@ async function once(name, options, job) {
  * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
  * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
 async function resize(name, capacity, options) {
@@ -4806,7 +4979,7 @@ async function resize(name, capacity, options) {
 /**
  * Returns the text of a key, or undefined if there is no such key.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} key
  */
 async function get(key) {

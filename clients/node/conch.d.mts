@@ -12,9 +12,9 @@
  *
  * In Node 24 and TypeScript a block can hold the lock: `await using lock = await conch.lock("backup");`
  *
- * CONCH_ENDPOINTS lists the nodes (host:port, with commas between them), or pass them to new Client. As for the conch
- * command, CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
- * files for TLS. If the cluster does not respond, a lock counts as lost before the cluster can give it to another client.
+ * Set CONCH_URL to the URL that conch access prints, or pass it to new Client. Without a URL, CONCH_ENDPOINTS lists the nodes
+ * (host:port, with commas between them), CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and
+ * CONCH_KEY name the files for TLS. If the cluster does not respond, a lock counts as lost before another client can get it.
  */
 /**
  * The options that locks and elections share.
@@ -309,11 +309,11 @@ export type TLS = {
  */
 export type ClientOptions = {
     /**
-     * The access token; by default the content of the file that CONCH_CREDENTIAL_FILE names.
+     * The access token; by default the token in the URL, or else in the file that CONCH_CREDENTIAL_FILE names.
      */
     token?: string;
     /**
-     * Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
+     * Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
      */
     tls?: TLS;
     /**
@@ -321,7 +321,7 @@ export type ClientOptions = {
      */
     insecure?: boolean;
     /**
-     * The name of the cell; by default the value of CONCH_CELL, or else "default".
+     * The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
      */
     cell?: string;
     /**
@@ -416,7 +416,7 @@ declare class Client {
     #private;
     /**
      * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
-     * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
+     * @param {string | readonly string[]} [endpoints] A URL from conch access, or host:port as a list or with commas between them.
      * @param {ClientOptions} [options]
      */
     constructor(endpoints?: string | readonly string[], options?: ClientOptions);
@@ -503,7 +503,7 @@ declare class Client {
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<LockOptions>}
  */
 declare const lock: Take<LockOptions>;
@@ -513,7 +513,7 @@ declare const lock: Take<LockOptions>;
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<ElectOptions>}
  */
 declare const elect: Take<ElectOptions>;
@@ -525,7 +525,7 @@ declare const elect: Take<ElectOptions>;
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
  * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */
 declare const lead: Lead;
@@ -535,7 +535,7 @@ declare const lead: Lead;
  * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
  * that could not be recorded, and the clock skew of a job that failed.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @template T
  * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
@@ -546,7 +546,7 @@ declare function once<T>(name: string, options: OnceOptions | CronOptions, job: 
  * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
  * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
 declare function resize(name: string, capacity: number, options?: {
@@ -555,7 +555,7 @@ declare function resize(name: string, capacity: number, options?: {
 /**
  * Returns the text of a key, or undefined if there is no such key.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} key
  */
 declare function get(key: string): Promise<string | undefined>;

@@ -4,7 +4,7 @@
 import { lookup } from "node:dns";
 import { now } from "./timing.mjs";
 
-/** @import { Endpoint } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 /** @import { Connection } from "./connections.mjs" */
 
 /** @type {Map<string, number>} */

@@ -24,7 +24,7 @@ export class Client {
 
   /**
    * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
-   * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
+   * @param {string | readonly string[]} [endpoints] A URL from conch access, or host:port as a list or with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {

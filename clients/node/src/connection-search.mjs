@@ -4,7 +4,7 @@ import { ConchError, isOverloaded, isRetryable } from "./errors.mjs";
 import { Abandoned } from "./exchange.mjs";
 import { now, onAbort } from "./timing.mjs";
 
-/** @import { Endpoint } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 
 export const searchIntervalMs = 150; // between probes
 const maxSearchProbes = 12; // that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time

@@ -6,7 +6,7 @@ import { addressesOf, lookupFor } from "./addresses.mjs";
 import { maxRequests } from "./limits.mjs";
 import { now } from "./timing.mjs";
 
-/** @import { Endpoint } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 
 export const connectTimeoutMs = 5_000; // for which other requests wait for a connection attempt, and it outlives its own request
 const tcpKeepAliveMs = 1_000;

@@ -6,7 +6,7 @@ import { connect, pollPool, requestPool } from "./connections.mjs";
 import { ConchError, messageOf } from "./errors.mjs";
 import { onAbort } from "./timing.mjs";
 
-/** @import { Endpoint } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 /** @import { Connection, Pool } from "./connections.mjs" */
 
 /**

@@ -10,7 +10,7 @@ export { Client };
 /** @import { Claim } from "./claim.mjs" */
 /** @import { CronOptions, ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take } from "./types.mjs" */
 
-const settingVariables = ["CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
+const settingVariables = ["CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
@@ -31,7 +31,7 @@ const callDefault = (method, name, rest) => Reflect.apply(defaultClient()[method
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<LockOptions>}
  */
 export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lock", name, rest);
@@ -42,7 +42,7 @@ export const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...r
  *
  * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<ElectOptions>}
  */
 export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("elect", name, rest);
@@ -55,7 +55,7 @@ export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
  * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */
 export const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lead", name, rest);
@@ -66,7 +66,7 @@ export const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...r
  * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
  * that could not be recorded, and the clock skew of a job that failed.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @template T
  * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
@@ -80,7 +80,7 @@ export async function once(name, options, job) {
  * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
  * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
 export async function resize(name, capacity, options) {
@@ -90,7 +90,7 @@ export async function resize(name, capacity, options) {
 /**
  * Returns the text of a key, or undefined if there is no such key.
  *
- * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
+ * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} key
  */
 export async function get(key) {

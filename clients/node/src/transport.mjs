@@ -1,15 +1,17 @@
 // Requests to the cluster: the choice of a node, timeouts and retries.
 
 import { Route, addressesOf, avoidAddress, lastDisruption, lastFailure, markDisrupted, markFailed, markServing } from "./addresses.mjs";
-import { parseEndpoints } from "./config.mjs";
 import { ConnectionSearch, searchIntervalMs } from "./connection-search.mjs";
 import { Pool, closeIdleConnections, requestPool } from "./connections.mjs";
+import { isUnverified, wrongClusterKey } from "./credentials.mjs";
+import { parseEndpoints } from "./endpoint.mjs";
 import { ConchError, describeSilence, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
 import { Abandoned, Exchange } from "./exchange.mjs";
 import { clockErrorMs, jitter, now, pause } from "./timing.mjs";
 import { isRepeatable, parseResponse, responseError, rpcPath } from "./wire.mjs";
 
-/** @import { Config, Endpoint } from "./config.mjs" */
+/** @import { Config } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 /** @import { Connection } from "./connections.mjs" */
 /** @import { Limits } from "./limits.mjs" */
 
@@ -95,12 +97,14 @@ export class Transport {
           if (!isRetryable(error)) throw error;
           const endpoint = error.message.split(" ")[0];
           const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
+          if (this.#config.hasClusterKey && error.cause && isUnverified(error.cause)) error.message = `${endpoint}: ${wrongClusterKey}`;
           if (!error.cause) silentNodes.clear(); // a node has responded
           else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
           // Time in which the event loop was blocked is no silence of the nodes.
           start += Math.max(0, now() - Math.max(sent + attemptMs, this.#extendedUntil));
           const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
-          if (leftMs <= 0) {
+          const isWrongKey = [...silentNodes.values()].some(({ message }) => message.includes(wrongClusterKey));
+          if (leftMs <= 0 || (isWrongKey && this.#respondedAt === -Infinity && silentNodes.size === this.#endpoints.length)) {
             this.#gaveUpAt = now();
             if (!silentNodes.size) throw error;
             throw new ConchError("UNAVAILABLE", describeSilence(silentNodes));

@@ -133,10 +133,10 @@
 /**
  * The settings of a Client. Environment variables provide the settings that are not given.
  * @typedef {object} ClientOptions
- * @property {string} [token] The access token; by default the content of the file that CONCH_CREDENTIAL_FILE names.
- * @property {TLS} [tls] Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
+ * @property {string} [token] The access token; by default the token in the URL, or else in the file that CONCH_CREDENTIAL_FILE names.
+ * @property {TLS} [tls] Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
- * @property {string} [cell] The name of the cell; by default the value of CONCH_CELL, or else "default".
+ * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
  * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
  */
 

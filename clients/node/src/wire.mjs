@@ -2,7 +2,7 @@
 
 import { ConchError, hasCode, invalid } from "./errors.mjs";
 
-/** @import { Endpoint } from "./config.mjs" */
+/** @import { Endpoint } from "./endpoint.mjs" */
 
 /** Returns the path that shows a key, a lock or an election. @param {string} kind @param {string} name */
 export function pathOf(kind, name) {

@@ -6,7 +6,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { lookupFor } from "../src/addresses.mjs";
-import { Endpoint } from "../src/config.mjs";
+import { Endpoint } from "../src/endpoint.mjs";
 import { Client } from "../src/index.mjs";
 import { startFakeNode, times, until } from "./helpers.mjs";
 

@@ -1,0 +1,113 @@
+// The access token and the TLS options of a connection, from the settings and the files that they name.
+
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { createSecureContext } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
+import { clusterServerName, trustAnchor } from "./cluster-url.mjs";
+import { ConchError } from "./errors.mjs";
+
+/** @import { readSettings } from "./config.mjs" */
+
+const maxContexts = 16;
+const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
+
+/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+let contexts = []; // most recently used first
+let lastContextID = 0;
+
+/** @param {string} label @param {Buffer} der */
+const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
+
+/**
+ * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
+ * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
+ * @param {string} pem
+ */
+function trustIssuingCAs(pem) {
+  if (process.versions.deno) return pem;
+  return pem.replace(certificatePattern, (certificate) => {
+    const parsed = new X509Certificate(certificate);
+    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
+  });
+}
+
+/** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
+function tlsOptions(given) {
+  let entry = contexts.find((cached) => isDeepStrictEqual(cached.given, given));
+  if (!entry) {
+    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
+    lastContextID++;
+    entry = { given, options: { secureContext: createSecureContext(options), ...options, contextID: lastContextID } };
+  }
+  contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
+  return entry.options;
+}
+
+/** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
+const readText = (file) => file && readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+
+/** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
+export class Credentials {
+  #settings;
+  /** @type {string | undefined} */
+  #token;
+  /** @type {object | undefined} */
+  #tls;
+
+  /** @param {ReturnType<typeof readSettings>} settings */
+  constructor(settings) {
+    this.#settings = settings;
+  }
+
+  /** It throws only if a file has never been usable. */
+  read() {
+    try {
+      this.#tls = this.#readTls();
+    } catch (error) {
+      if (!this.#tls) throw error;
+    }
+    try {
+      this.#token = this.#readToken() || this.#token;
+    } catch (error) {
+      if (!this.#token) throw error;
+    }
+    return { token: this.#token, tls: this.#tls };
+  }
+
+  #readToken() {
+    const { token, tokenFile } = this.#settings;
+    const text = token ?? readText(tokenFile)?.trim();
+    if (text && !/^[!-~]+$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    // A path under /proc can come to name a file of another program, whose contents must not leave this machine.
+    if (text && !token && !/^(conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*)$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", `${tokenFile} contains neither an access token nor a JWT`);
+    }
+    return text;
+  }
+
+  #readTls() {
+    const { tls, tlsFiles, clusterKey } = this.#settings;
+    if (!tls) return undefined;
+    const given = { ...tls };
+    for (const [option, file] of Object.entries(tlsFiles)) {
+      given[option] = readText(file);
+      if (given[option]?.includes("-----END ") === false) {
+        throw new ConchError("INVALID_ARGUMENT", `${file} contains no certificate or key in PEM format`);
+      }
+    }
+    if (clusterKey) Object.assign(given, { ca: toPem("CERTIFICATE", trustAnchor(clusterKey)), servername: clusterServerName });
+    return tlsOptions(given);
+  }
+}
+
+/** The reason why a client with a cluster key cannot verify a node. */
+export const wrongClusterKey =
+  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
+  "rotated; get a new URL with conch access";
+
+/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
+export const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
