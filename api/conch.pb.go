@@ -13238,6 +13238,7 @@ type CellReplica struct {
 	MachineMemoryBytes uint64                 `protobuf:"varint,70,opt,name=machine_memory_bytes,json=machineMemoryBytes,proto3" json:"machine_memory_bytes,omitempty"` // for `default`: the physical memory of the node's machine; 0 if unknown
 	Proof              *WriteProof            `protobuf:"bytes,150,opt,name=proof,proto3" json:"proof,omitempty"`                                                       // for `prove`
 	SilentVoters       []string               `protobuf:"bytes,180,rep,name=silent_voters,json=silentVoters,proto3" json:"silent_voters,omitempty"`                     // the other voters from which the replica has had no message for 3 s
+	Gated              bool                   `protobuf:"varint,230,opt,name=gated,proto3" json:"gated,omitempty"`                                                      // the node shuts out other machines while the cell does not enforce authentication
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -13396,6 +13397,13 @@ func (x *CellReplica) GetSilentVoters() []string {
 		return x.SilentVoters
 	}
 	return nil
+}
+
+func (x *CellReplica) GetGated() bool {
+	if x != nil {
+		return x.Gated
+	}
+	return false
 }
 
 // WriteProof says when a replica last showed that it can be part of a quorum. An age of 0 means never.
@@ -17047,7 +17055,7 @@ const file_conch_proto_rawDesc = "" +
 	"\radmin_pending\x18\x10 \x01(\bR\fadminPending\x121\n" +
 	"\breplicas\x18\x11 \x03(\v2\x15.conch.v1.CellReplicaR\breplicas\x12\x1a\n" +
 	"\bunjoined\x18( \x03(\tR\bunjoined\x12%\n" +
-	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xa1\x04\n" +
+	"\x0ememory_warning\x18F \x01(\tR\rmemoryWarning\"\xb8\x04\n" +
 	"\vCellReplica\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -17069,7 +17077,8 @@ const file_conch_proto_rawDesc = "" +
 	"\fadmin_resets\x18\x0f \x01(\x04R\vadminResets\x120\n" +
 	"\x14machine_memory_bytes\x18F \x01(\x04R\x12machineMemoryBytes\x12+\n" +
 	"\x05proof\x18\x96\x01 \x01(\v2\x14.conch.v1.WriteProofR\x05proof\x12$\n" +
-	"\rsilent_voters\x18\xb4\x01 \x03(\tR\fsilentVoters\"\xfe\x01\n" +
+	"\rsilent_voters\x18\xb4\x01 \x03(\tR\fsilentVoters\x12\x15\n" +
+	"\x05gated\x18\xe6\x01 \x01(\bR\x05gated\"\xfe\x01\n" +
 	"\n" +
 	"WriteProof\x12\"\n" +
 	"\rsynced_age_ms\x18\x01 \x01(\x04R\vsyncedAgeMs\x121\n" +

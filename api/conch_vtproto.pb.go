@@ -11753,6 +11753,18 @@ func (m *CellReplica) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Gated {
+		i--
+		if m.Gated {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0xe
+		i--
+		dAtA[i] = 0xb0
+	}
 	if len(m.SilentVoters) > 0 {
 		for iNdEx := len(m.SilentVoters) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.SilentVoters[iNdEx])
@@ -19382,6 +19394,9 @@ func (m *CellReplica) SizeVT() (n int) {
 			l = len(s)
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.Gated {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -51292,6 +51307,26 @@ func (m *CellReplica) UnmarshalVT(dAtA []byte) error {
 			}
 			m.SilentVoters = append(m.SilentVoters, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 230:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Gated", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Gated = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

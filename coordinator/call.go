@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -66,7 +67,7 @@ func (c *call) Authenticate(ctx context.Context, message any) *api.Error {
 func (c *call) Prepare(message any) (service.Item, *api.Error) {
 	t, now := c.server.auth.Table(), c.server.auth.Now()
 	if q, ok := message.(*api.ChangeRightsRequest); ok {
-		if e := checkIssuerKeys(q); e != nil {
+		if e := cmp.Or(c.server.checkModeChange(q), checkIssuerKeys(q)); e != nil {
 			return service.Item{}, e
 		}
 		if t.Open(now) {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -24,6 +25,14 @@ type Caller struct {
 
 	parsed     *authn.Caller     // the parsed credential; nil if it has not been parsed yet
 	httpSender *authn.HTTPSender // the source of the credential for an HTTP request; otherwise nil
+	// origin is the connection of a client that has no Conn. It says where the client is, but its certificate does not apply.
+	origin *clientport.Conn
+}
+
+// WithOnlyCredential returns a caller in the same place that presents only this credential, and no certificate.
+func (who Caller) WithOnlyCredential(credential string) Caller {
+	conn, _ := who.Conn.(*clientport.Conn)
+	return Caller{Address: who.Address, Credential: credential, Headers: who.Headers, origin: cmp.Or(conn, who.origin)}
 }
 
 // parsedCaller returns the client's parsed credential if it was parsed for this cell or can be taken from an HTTP request, and
@@ -42,6 +51,9 @@ func (s *cellServer) parsedCaller(who Caller) *authn.Caller {
 func (s *cellServer) callerFor(ctx context.Context, who Caller) *authn.Caller {
 	if c := s.parsedCaller(who); c != nil {
 		return c
+	}
+	if who.origin != nil {
+		return s.auth.NewCaller(ctx, who.Credential, nil, who.Headers).ArrivedOn(who.origin)
 	}
 	conn, _ := who.Conn.(*clientport.Conn)
 	return s.auth.NewCaller(ctx, who.Credential, authn.NewConn(conn, s.cfg.ClientTLS, s.cfg.certificates.CheckClient), who.Headers)
@@ -66,6 +78,7 @@ func CallerOf(ctx context.Context) (who Caller, ok bool) {
 func attachCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who := Caller{Cell: r.URL.Query().Get("cell"), httpSender: authn.NewHTTPSender(r)}
+		who.Headers = func() map[string][]string { return r.Header }
 		if conn := authn.ConnFrom(r.Context()); conn != nil {
 			who.Conn, who.Address = conn, conn.RemoteAddr()
 		}

@@ -42,7 +42,8 @@ type cellSettings struct {
 	idleTimeout, timeSlice                    time.Duration
 	maxBackupMemory                           int64
 
-	exposedAddress string // see Config.exposedAddress
+	exposedAddress string   // see Config.exposedAddress
+	exposure       Exposure // see Config.effectiveExposure
 }
 
 // cellConfig holds the settings and the node-wide resources that the server of a cell needs.

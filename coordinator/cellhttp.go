@@ -21,6 +21,14 @@ func newCellServerWithHTTP(ctx context.Context, cfg cellConfig) *cellServer {
 	return s
 }
 
+// checkHTTPGate returns an error if the cell shuts out the sender of an HTTP request.
+func (s *cellServer) checkHTTPGate(r *http.Request) *api.Error {
+	if !s.auth.GateClosed() {
+		return nil // the routes parse the credential only if they need it
+	}
+	return s.auth.CheckGate(s.senderOf(r))
+}
+
 // requirePermission passes a request to h only if the sender has the permission v on all resources of kind k.
 func (s *cellServer) requirePermission(k rbac.Kind, v rbac.Verbs, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

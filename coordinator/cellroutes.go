@@ -22,6 +22,9 @@ import (
 func (cs *cellRegistry) routeToCell(w http.ResponseWriter, r *http.Request) {
 	who, _ := CallerOf(r.Context())
 	c, e := cs.find(r.Context(), who.Cell)
+	if e == nil {
+		e = c.checkHTTPGate(r)
+	}
 	isWebUI := r.Method == http.MethodGet && r.URL.Path == "/"
 	to := url.URL{Path: "/cells/" + who.Cell + "/"}
 	switch {

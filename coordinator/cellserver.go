@@ -69,9 +69,10 @@ type cellServer struct {
 	failedTerms           failedterms.Tracker
 	startedAt             time.Duration // the host's time at the zero point of the loop's clock
 	largeEntries          largeEntryTimer
-	appliedRequests       uint64 // commands applied in this process; a command with several changes counts once for each
-	proposedEntries       uint64 // total number of Raft entries that this node has proposed
-	loggedClockCorrection int64  // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
+	appliedRequests       uint64        // commands applied in this process; a command with several changes counts once for each
+	proposedEntries       uint64        // total number of Raft entries that this node has proposed
+	nextAuthBootstrap     time.Duration // the loop's time before which bootstrapAuth proposes nothing
+	loggedClockCorrection int64         // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
 
 	// The loop publishes the following fields for other goroutines.
 	revision, compacted atomic.Uint64
@@ -174,6 +175,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Cells:           others,
 		Platform:        cfg.platform,
 		Denials:         s.auth.Denials(),
+		CheckGate:       s.installGate(),
 		Log:             logAdapter{&s.log},
 		PlanRun:         s.planner.plan,
 		ExplainShortage: s.peers.ExplainShortage,
@@ -407,6 +409,7 @@ func (s *cellServer) tick() {
 	s.loop.RunRecovering(s.peers.Tick)
 	s.loop.RunRecovering(func() { s.stats.silentVoters.Store(new(s.peers.SilentVoters())) })
 	s.loop.RunRecovering(s.advanceWriteProof)
+	s.loop.RunRecovering(s.bootstrapAuth)
 	s.loop.RunRecovering(s.auth.RecordTokenUse)
 	s.loop.RunRecovering(s.auth.PrefetchIssuerKeys)
 	s.loop.RunRecovering(func() { s.admission.RefillProbes(s.cell.Machine()) })

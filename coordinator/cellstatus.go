@@ -72,6 +72,7 @@ func (s *cellServer) replicaReport() *api.CellReplica {
 		QuotaBytes:  f.quotaBytes.Load(),
 		Rights:      api.RightsMode(s.auth.Table().Mode()),
 		AdminResets: f.adminResets.Load(),
+		Gated:       s.cfg.exposure != ExposureOpen,
 	}
 	if silent := f.silentVoters.Load(); silent != nil {
 		r.SilentVoters = *silent

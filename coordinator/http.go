@@ -67,13 +67,14 @@ func (s *Server) newHTTPServer() *http.Server {
 }
 
 // probeHandler returns a handler that reports within two seconds whether check succeeds. Only senders who may observe the
-// cluster get the reason for a failure.
+// cluster get the reason for a failure, unless it is a [gateError].
 func (s *Server) probeHandler(check func(context.Context) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
 		err := check(ctx)
-		if err != nil && !s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rbac.ToAll(rbac.Cluster, rbac.Observe)) {
+		_, public := errors.AsType[gateError](err)
+		if err != nil && !public && !s.defaultCell.auth.Allows(s.defaultCell.senderOf(r), rbac.ToAll(rbac.Cluster, rbac.Observe)) {
 			err = errors.New("not ok")
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

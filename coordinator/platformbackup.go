@@ -24,6 +24,9 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	cell, e := cs.find(r.Context(), who.Cell)
+	if e == nil {
+		e = cell.checkHTTPGate(r)
+	}
 	if e != nil {
 		httperror.WriteHTTP(w, e)
 		return

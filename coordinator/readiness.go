@@ -76,7 +76,7 @@ func (s *Server) checkNodeReady(ctx context.Context) error {
 	}
 	select {
 	case <-s.startup.done:
-		return nil
+		return s.cells.checkGatesOpen() // again, because the other cells may have caught up only now
 	case <-time.After(replicaProbeWait):
 	case <-ctx.Done():
 	}
@@ -86,7 +86,7 @@ func (s *Server) checkNodeReady(ctx context.Context) error {
 // checkCellReady returns nil if this node serves a cell, and has caught up with the cell's leader. It does not need the default cell.
 func (s *Server) checkCellReady(ctx context.Context, name string) error {
 	if c := s.cells.lookup(name); c != nil {
-		return c.checkReady(ctx)
+		return cmp.Or(c.checkReady(ctx), c.checkGateOpen())
 	}
 	if s.defaultCell.directory().Named(name) == nil && s.cells.replicas()[name] == nil {
 		return fmt.Errorf("this node knows no cell %.80q: see conch cells ls", name)

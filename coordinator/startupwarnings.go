@@ -10,8 +10,11 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/hostport"
 )
 
-// warnIfExposed logs a warning if other machines can reach the node while authentication is disabled.
+// warnIfExposed logs a warning if other machines can reach the node while authentication is disabled, or are shut out for that reason.
 func (s *Server) warnIfExposed() {
+	if err := s.defaultCell.checkGateOpen(); err != nil && s.cfg.Exposure == ExposureOwnMachine {
+		s.log.Warn().Msg(err.Error())
+	}
 	address := s.cfg.exposedAddress()
 	if address == "" || s.defaultCell.auth.Table().Mode().Enabled() {
 		return

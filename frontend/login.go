@@ -56,7 +56,7 @@ func (c Client) AuthMode(ctx context.Context) (api.RightsMode, *api.Error) {
 
 // withCredential returns a client at the same address that presents only this credential, and no certificate.
 func (c Client) withCredential(credential string) Client {
-	c.Who = coordinator.Caller{Address: c.Who.Address, Credential: credential}
+	c.Who = c.Who.WithOnlyCredential(credential)
 	return c
 }
 
@@ -69,9 +69,7 @@ func HTTPClient(local *coordinator.Local, cell string, r *http.Request, token st
 	if token == "" && !basic {
 		return c, nil
 	}
-	c.Who = coordinator.Caller{
-		Address: c.Who.Address, Conn: c.Who.Conn, Credential: token, Headers: func() map[string][]string { return r.Header },
-	}
+	c.Who = coordinator.Caller{Address: c.Who.Address, Conn: c.Who.Conn, Credential: token, Headers: c.Who.Headers}
 	if token == "" {
 		c.Who.Credential, e = c.Login(r.Context(), name, strings.TrimRight(password, "\r\n"))
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged, PlanRun and
-// ExplainShortage.
+// Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged, PlanRun,
+// CheckGate and ExplainShortage.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -37,6 +37,8 @@ type Config struct {
 	Secrets  Secrets
 	Denials  Denials
 	Log      Log
+	// CheckGate returns an error for a caller that the node shuts out while permissions are not enforced. Any goroutine may call it.
+	CheckGate func(Caller) *api.Error
 	// ExplainShortage returns the error message for a request that is rejected because the named node is low on memory.
 	ExplainShortage func(node string) string
 	// StaleChanged is called when the node becomes stale, and when it is up to date again. See [StaleAfter].

@@ -183,15 +183,10 @@ func (ss *streamRegistry) endStreamsFromBeforeAuth() {
 func (ss *streamRegistry) reauthorize() {
 	t, now := ss.machine().Rights(), int64(ss.machine().Now())
 	if !t.Mode().Enforced() {
+		ss.applyGate()
 		return
 	}
-	ss.waits.eachClaim(func(_ locks.ClaimID, list []*claimWait) {
-		for _, x := range list {
-			if why := ss.authorizer.authenticateAndRenew(x.call.Caller, t, now).Rejection; why != nil {
-				x.call.Reject(&api.Error{Code: why.Code, Message: why.Message}) // not definite: the claim can still be granted
-			}
-		}
-	})
+	ss.rejectWaits(func(c Caller) *api.Error { return ss.authorizer.authenticateAndRenew(c, t, now).Rejection })
 	ss.each(func(st *Stream) {
 		s := ss.authorizer.authenticateAndRenew(st.Caller, t, now)
 		if s.Rejection != nil {
@@ -204,6 +199,30 @@ func (ss *streamRegistry) reauthorize() {
 			}
 			return nil
 		})
+	})
+}
+
+// applyGate ends the streams and the waiting unary claims of the callers that the node shuts out.
+func (ss *streamRegistry) applyGate() {
+	if ss.cfg.CheckGate == nil {
+		return
+	}
+	ss.rejectWaits(ss.cfg.CheckGate)
+	ss.each(func(st *Stream) {
+		if e := ss.cfg.CheckGate(st.Caller); e != nil {
+			st.Out.End(e)
+		}
+	})
+}
+
+// rejectWaits ends the waiting unary claims for whose caller check returns an error.
+func (ss *streamRegistry) rejectWaits(check func(Caller) *api.Error) {
+	ss.waits.eachClaim(func(_ locks.ClaimID, list []*claimWait) {
+		for _, x := range list {
+			if why := check(x.call.Caller); why != nil {
+				x.call.Reject(&api.Error{Code: why.Code, Message: why.Message}) // not definite: the claim can still be granted
+			}
+		}
 	})
 }
 

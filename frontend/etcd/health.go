@@ -23,7 +23,7 @@ func (n *server) handleVersion(w http.ResponseWriter, _ *http.Request) {
 func (n *server) handleHealth(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	check := n.local.CheckReady
+	check := n.local.CheckServing
 	if r.URL.Query().Get("serializable") == "true" {
 		check = n.local.CheckAlive
 	}

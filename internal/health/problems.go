@@ -12,13 +12,14 @@ import (
 // The kinds of problems, as in [api.Look].
 const (
 	KindCell     = "cell"     // a cell lacks a leader or a replica
+	KindAuth     = "auth"     // a cell does not enforce authentication, and shuts out other machines or is open beside closed cells
 	KindVote     = "vote"     // a node should vote, and does not
 	KindFrontend = "frontend" // the nodes disagree about a frontend's cell, or that cell does not exist
 	KindLink     = "link"     // two voters of a cell do not hear each other
 	KindZone     = "zone"     // a cell would lose quorum with one zone, or runs on a node without a zone
 )
 
-// maxCellWarnings is how many problems of the kinds cell, link and zone [Report.Warnings] describes one by one, for each kind.
+// maxCellWarnings is how many problems of the kinds cell, link, zone and auth [Report.Warnings] describes one by one, for each kind.
 const maxCellWarnings = 20
 
 // Problems lists everything that makes the cluster unhealthy, each with a complete sentence in Text.
@@ -29,7 +30,7 @@ func (r *Report) Problems() []*api.Look {
 			list = append(list, &api.Look{What: KindCell, Name: c.Name, Cell: c.Name, Text: r.describe(c)})
 		}
 	}
-	return slices.Concat(list, r.voteProblems(), r.frontendProblems(), r.linkProblems(), r.zoneProblems())
+	return slices.Concat(list, r.voteProblems(), r.frontendProblems(), r.linkProblems(), r.zoneProblems(), r.authProblems())
 }
 
 // Warnings returns the problems to add to the other warnings in the status of one cell. The default cell shows
@@ -47,6 +48,7 @@ func (r *Report) Warnings(cell string, details bool, others []*api.Look) []*api.
 	list = summarizeExcess(list, KindCell, "more cells are unhealthy (%d): see conch cells ls")
 	list = summarizeExcess(list, KindLink, "more warnings about broken connections (%d): see the nodes' logs")
 	list = summarizeExcess(list, KindZone, "more warnings about zones (%d): see conch cells ls")
+	list = summarizeExcess(list, KindAuth, "more cells do not enforce authentication (%d): see conch cells ls")
 	if len(list) > 0 && !details {
 		list = []*api.Look{
 			{What: KindCell, Text: "a cell or a compatible API is unhealthy: the details require the permission to observe the cluster"},

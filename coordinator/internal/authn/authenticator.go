@@ -1,6 +1,7 @@
 package authn
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -19,6 +20,7 @@ type Authenticator struct {
 	loop *eventloop.Loop
 	// adminBySocket allows only clients of the Unix socket to count as local administrators.
 	adminBySocket bool
+	gate          Gate
 
 	table atomic.Pointer[rbac.Table]
 	now   atomic.Int64 // cluster time, in microseconds
@@ -102,11 +104,14 @@ func (a *Authenticator) Resolve(c *Caller) *service.Standing { return c.Under(a.
 // caught up with the leader. It must not be called from the loop.
 func (a *Authenticator) Authenticate(ctx context.Context, c *Caller) *api.Error {
 	if c.current().isProbe { // rejected in every mode, so that dry-run mode counts no denial
-		return a.Resolve(c).Rejection
+		return cmp.Or(a.CheckGate(c), a.Resolve(c).Rejection)
 	}
 	p := a.Principal(c)
-	if p.Authorize() == service.Deny {
+	if p.Authorize() == service.Deny || a.CheckGate(c) != nil {
 		if e := a.loop.CatchUp(ctx); e != nil {
+			return e
+		}
+		if e := a.CheckGate(c); e != nil {
 			return e
 		}
 		p = a.Principal(c)

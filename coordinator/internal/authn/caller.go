@@ -62,6 +62,12 @@ func (a *Authenticator) NewCaller(ctx context.Context, text string, conn *Conn, 
 	return c
 }
 
+// ArrivedOn tells a new caller without a connection where its request came from, and returns the caller.
+func (c *Caller) ArrivedOn(conn net.Conn) *Caller {
+	c.local.conn = conn
+	return c
+}
+
 // parse parses an access token, or verifies a JWT. The result records a failure in parseErr.
 func (a *Authenticator) parse(ctx context.Context, text string) *credential {
 	if text == "" {
@@ -116,7 +122,7 @@ func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
 		s.Held = t.EffectivePermissions(s.Identity)
 	}
 	s.Shows = cred != noCredential
-	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous
+	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous && !c.ViaSocket()
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
@@ -146,8 +152,8 @@ func (c *Caller) Host() string {
 	return host
 }
 
-// identify returns the identity that a credential proves, or else the identity in the client certificate. After an error the
-// identity is anonymous.
+// identify returns the identity that a credential proves, or else the identity in the client certificate. A client of the Unix socket
+// without a credential is the administrator. After an error the identity is anonymous.
 func (c *Caller) identify(cred *credential, t *rbac.Table, now int64) (identity, tokenID string, e *api.Error) {
 	if cred.internalIdentity != "" {
 		return cred.internalIdentity, "", nil
@@ -161,6 +167,9 @@ func (c *Caller) identify(cred *credential, t *rbac.Table, now int64) (identity,
 		}
 		return rbac.Anonymous, "",
 			apierror.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", cred.tokenID)
+	}
+	if cred == noCredential && c.ViaSocket() && !t.Blocked(rbac.Administrator) {
+		return rbac.Administrator, "", nil
 	}
 	var err error
 	if cred.jwt != nil {

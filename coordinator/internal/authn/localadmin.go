@@ -25,6 +25,8 @@ type localAdminCheck struct {
 
 	once sync.Once
 	err  error
+
+	ownMachine ownMachineCheck
 }
 
 // Unproven returns the reason why the caller does not count as a local administrator, or nil if it does. It implements

@@ -1,5 +1,5 @@
 // Package localsocket implements the Unix socket in a node's data directory. A client that can connect to the socket has proved
-// that it can read the directory, and may therefore create the first administrator.
+// that it can read the directory, and is therefore an administrator.
 package localsocket
 
 import (

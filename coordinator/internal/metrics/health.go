@@ -42,7 +42,9 @@ func (c *healthCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.healthy, prometheus.GaugeValue, oneIf(cell.Healthy()), cell.Name)
 		ch <- prometheus.MustNewConstMetric(c.failureTolerance, prometheus.GaugeValue, float64(cell.FailureTolerance()), cell.Name)
 	}
-	counts := map[string]float64{health.KindCell: 0, health.KindVote: 0, health.KindFrontend: 0, health.KindLink: 0, health.KindZone: 0}
+	counts := map[string]float64{
+		health.KindCell: 0, health.KindVote: 0, health.KindFrontend: 0, health.KindLink: 0, health.KindZone: 0, health.KindAuth: 0,
+	}
 	for _, p := range report.Problems() {
 		counts[p.GetWhat()]++
 	}
