@@ -3,6 +3,7 @@ package rbac
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/conch-lock/conch/internal/record"
@@ -56,8 +57,20 @@ type Moment struct {
 // Change applies changes atomically and in order, on behalf of the identity by. It returns the new table and the changed rows.
 // While the table is [Table.Open], permissions are not checked, so the caller must decide who may call Change.
 func (t *Table) Change(by string, at Moment, changes []Change) (*Table, []Row, error) {
+	return t.change(by, at, changes, true)
+}
+
+// ChangeWithoutReplaceableRoles is like Change, for a cell whose feature level does not have the replaceable built-in roles yet.
+func (t *Table) ChangeWithoutReplaceableRoles(by string, at Moment, changes []Change) (*Table, []Row, error) {
+	return t.change(by, at, changes, false)
+}
+
+func (t *Table) change(by string, at Moment, changes []Change, hasReplaceableRoles bool) (*Table, []Row, error) {
 	next := t.clone()
-	e := &editor{next: next, at: at, unrestricted: t.Open(at.Now), actorPermissions: t.PermissionsOf(by), actor: by}
+	e := &editor{
+		next: next, at: at, unrestricted: t.Open(at.Now), actorPermissions: t.PermissionsOf(by), actor: by,
+		hasReplaceableRoles: hasReplaceableRoles,
+	}
 	for i, c := range changes {
 		if err := e.apply(c); err != nil {
 			if len(changes) > 1 {
@@ -114,6 +127,8 @@ type editor struct {
 	restrictsAccess  bool
 	hasUserChanges   bool // the request contains explicit changes; a login does not count
 	rows             []Row
+
+	hasReplaceableRoles bool // grants may name the replaceable built-in roles
 }
 
 func (e *editor) put(x Item) { e.rows = append(e.rows, Row{x.Key(), e.next.put(x)}) }
@@ -190,33 +205,40 @@ func (e *editor) applyRole(x *Role, remove bool) error {
 	if err := e.requireAdminOf(Everything); err != nil {
 		return err
 	}
-	if builtInRole(x.Name) != nil {
+	if findRole(fixedRoles, x.Name) != nil {
 		return reject(ErrInvalid, "role %q is built in and cannot be changed: use another name", x.Name)
 	}
-	had := e.next.Role(x.Name) != nil
+	had := e.next.fixedOrStoredRole(x.Name) != nil
 	if !remove {
 		if !had && e.next.roleCount >= MaxRoles {
 			return reject(ErrLimit, "%d roles, which is the limit", MaxRoles)
 		}
 		e.put(x)
-		e.restrictsAccess = e.restrictsAccess || had
+		e.restrictsAccess = e.restrictsAccess || had || (IsReplaceable(x.Name) && e.next.firstHolder(x.Name) != "")
 		return nil
+	}
+	if !had && IsReplaceable(x.Name) {
+		return reject(ErrMissing, "role %q is built in and cannot be removed", x.Name)
 	}
 	if !had {
 		return reject(ErrMissing, "there is no role %q: conch auth role ls shows those that there are", x.Name)
 	}
-	holder := ""
-	e.next.Each(KeyGrant, "", func(_ string, g Item) bool {
-		if g.(*Grant).Role == x.Name {
-			holder = g.(*Grant).To
-		}
-		return holder == ""
-	})
-	if holder != "" {
+	if holder := e.next.firstHolder(x.Name); holder != "" {
 		return reject(ErrInvalid, "role %q is granted to %s: take it back first", x.Name, holder)
 	}
 	e.remove(x.Key())
 	return nil
+}
+
+// firstHolder returns an identity or a path that has a grant of the role, or "".
+func (t *Table) firstHolder(role string) (holder string) {
+	t.Each(KeyGrant, "", func(_ string, g Item) bool {
+		if g.(*Grant).Role == role {
+			holder = g.(*Grant).To
+		}
+		return holder == ""
+	})
+	return holder
 }
 
 func (e *editor) applyGrant(x *Grant, remove bool) error {
@@ -234,6 +256,9 @@ func (e *editor) applyGrant(x *Grant, remove bool) error {
 	role := e.next.Role(x.Role)
 	if role == nil {
 		return reject(ErrMissing, "there is no role %q: conch auth role ls shows those that there are", x.Role)
+	}
+	if !e.hasReplaceableRoles && slices.Contains(replaceableRoles, role) {
+		return reject(ErrMissing, "the built-in role %q is not available yet: upgrade all nodes, and start them without --max-level", x.Role)
 	}
 	if err := e.requireCanGrant(x.narrowRules(role.Rules), "this grant"); err != nil {
 		return err

@@ -35,7 +35,7 @@ func (r *Rule) serialize(c *record.Codec) {
 
 // applyRoleRule adds, replaces or removes one rule of a role.
 func (e *editor) applyRoleRule(x *RoleRule, remove bool) error {
-	role := e.next.Role(x.Role)
+	role := e.next.fixedOrStoredRole(x.Role)
 	if role == nil {
 		return reject(ErrMissing, "there is no role %q", x.Role)
 	}

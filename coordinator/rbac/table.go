@@ -79,15 +79,6 @@ func get[T Item](t *Table, key string) (item T, ok bool) {
 	return item, ok
 }
 
-// Role returns the stored or built-in role with the name, or nil.
-func (t *Table) Role(name string) *Role {
-	if r := builtInRole(name); r != nil {
-		return r
-	}
-	r, _ := get[*Role](t, KeyRole+name)
-	return r
-}
-
 // PermissionsOf returns the permissions of an identity.
 func (t *Table) PermissionsOf(identity string) *Permissions { return newHeld(t.RulesOf(identity)) }
 

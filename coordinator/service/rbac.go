@@ -142,7 +142,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 	}
 	r := &api.ListRightsResponse{Revision: a.machine().Store().Revision()}
 	if w.request.GetItems() == api.RightsItems_RIGHTS_ROLES && len(w.request.GetAfter()) == 0 {
-		for _, role := range rbac.BuiltIn() {
+		for _, role := range a.machine().BuiltInRoles() {
 			if name == "" || name == role.Name {
 				r.Items = append(r.Items, a.encodeRightsItem(role))
 			}

@@ -26,7 +26,7 @@ func remainingMillis(end, now int64) uint64 {
 func (a *rbacHandler) encodeRightsItem(x rbac.Item) *api.RightsItem {
 	switch x := x.(type) {
 	case *rbac.Role:
-		r := &api.RightsRole{Name: x.Name, BuiltIn: rbac.IsBuiltIn(x.Name)}
+		r := &api.RightsRole{Name: x.Name, BuiltIn: x.IsBuiltIn()}
 		for _, rule := range x.Rules {
 			r.Rules = append(r.Rules, rule.String())
 		}

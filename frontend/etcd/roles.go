@@ -83,10 +83,11 @@ func (a *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb
 	if r.GetName() == "" {
 		return nil, rpctypes.ErrGRPCRoleEmpty
 	}
-	_, err := a.findRole(ctx, r.GetName())
+	role, err := a.findRole(ctx, r.GetName())
 	switch {
 	case err == nil && r.GetName() == rootName:
 		return &pb.AuthRoleAddResponse{Header: a.header(a.local.NodeStatus().Revision)}, nil
+	case role.GetBuiltIn() && rbac.IsReplaceable(r.GetName()): // the new role replaces the built-in role
 	case err == nil:
 		return nil, rpctypes.ErrGRPCRoleAlreadyExist
 	case !errors.Is(err, rpctypes.ErrGRPCRoleNotFound):
