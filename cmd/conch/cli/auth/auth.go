@@ -3,7 +3,6 @@ package auth
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,13 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/accesstoken"
-	"github.com/conch-lock/conch/internal/pagetimer"
-	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -55,138 +51,6 @@ func (e *authEditor) applyChanges(done string, fields map[string]any, changes ..
 		return err
 	}
 	return e.a.StdoutPrinter().Done(done, fields)
-}
-
-func authEnableCommand() *cobra.Command {
-	var trial, now bool
-	dir, token := "", tokenRequest{identity: rbac.Administrator}
-	c := &cobra.Command{
-		Use: "enable", Short: "Enable authentication and access control",
-		Long: `Enables authentication and role-based access control (RBAC). Once authentication is enabled, clients
-without credentials are rejected. Existing sessions keep their locks until the sessions expire.
-
-The first run creates the identity admin and prints its access token, which is shown only once.
-Creating the first administrator requires read access to a node's data directory, so run the command
-on that node's machine, as root or as the node's user. The data directory is taken from --data-dir,
-CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
-
---trial is a dry run: denials are recorded but not enforced. List the denials with conch auth report.`,
-		Example: `  conch auth enable --out admin.token
-  conch --credential-file admin.token auth whoami
-  conch auth enable --data-dir ./data`,
-		Args: app.ExactArgs(),
-		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
-			mode := sdk.RightsOn
-			if trial {
-				mode = sdk.RightsTrial
-			}
-			connectCtx, cancelConnect := context.WithTimeout(ctx, a.Global.Timeout)
-			defer cancelConnect()
-			c, err := app.ConnectViaDataDir(connectCtx, a, dir)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			ctx, cancel := a.WithPageTimeout(ctx)
-			defer cancel()
-			// List the cells first, because enabling authentication may take away this client's permission.
-			open := cellsWithoutAuth(ctx, a, c)
-			err = (&authEditor{ctx, a, c}).enable(mode, now, token)
-			if err == nil && len(open) > 0 {
-				a.Notify("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: %s",
-					report.Escape(strings.Join(open, ", ")),
-					shellcmd.Format("conch --cell=%s auth enable --out=%s", open[0], open[0]+".token"))
-			}
-			if err == nil && mode == sdk.RightsOn {
-				warnOfOpenDefault(ctx, a)
-				a.Notify("GET /metrics on the client port now requires an access token with the role reader; to serve metrics without a token, start the nodes with --%s",
-					config.KeyListenMetrics)
-			}
-			return err
-		}),
-	}
-	c.Flags().BoolVar(&trial, "trial", false, "dry run: record denials without enforcing them")
-	c.Flags().BoolVar(&now, "now", false, "enable even if sessions are open or --trial has not run for 24h without a denial")
-	c.Flags().StringVar(&dir, config.KeyDataDir, "", "connect to the local node that uses this data `DIRECTORY`")
-	token.addOutFlag(c)
-	return c
-}
-
-// cellsWithoutAuth lists the other cells that do not enforce authentication. It returns nil unless the client uses the default
-// cell and the node provides the list.
-func cellsWithoutAuth(ctx context.Context, a *app.App, c *sdk.Client) (names []string) {
-	if a.Global.Cell != app.DefaultCell {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/4)
-	defer cancel()
-	list, _ := c.Cells(ctx)
-	for _, x := range list {
-		if x.Name != app.DefaultCell && x.Rights != sdk.RightsOn {
-			names = append(names, x.Name)
-		}
-	}
-	return names
-}
-
-// enable turns authentication on. If the cell has no administrator, enable creates one and issues the requested token.
-func (e *authEditor) enable(mode sdk.RightsMode, now bool, token tokenRequest) error {
-	me, err := e.c.WhoAmI(e.ctx)
-	if err != nil {
-		return err
-	}
-	if mode == sdk.RightsOn && !now {
-		switch me.Mode {
-		case sdk.RightsOff:
-			err = e.checkNoOpenSessions()
-		case sdk.RightsTrial:
-			err = e.checkTrial()
-		}
-		if err != nil {
-			return err
-		}
-	}
-	grants := []sdk.RoleGrant{}
-	if me.Mode == sdk.RightsOff { // in the other modes, an administrator already exists
-		grants, err = e.c.Grants(e.ctx)
-		if err != nil {
-			return err
-		}
-	}
-	is := func(g sdk.RoleGrant) bool { return g.Role == "admin" && g.Names == "" }
-	if me.Mode != sdk.RightsOff || slices.ContainsFunc(grants, is) {
-		if err := e.applyChanges("authentication: "+string(mode), map[string]any{"mode": mode}, sdk.SetRightsMode(mode)); err != nil {
-			return err
-		}
-		if token.outFile != "" {
-			e.a.Notify("an administrator already exists: no access token was created, and %s was not written", report.Escape(token.outFile))
-		}
-		return nil
-	}
-	return token.issue(e.a, map[string]any{"mode": mode}, func(_ accesstoken.Token, x sdk.RightsChange) error {
-		return e.createFirstAdmin(x, sdk.Give(sdk.RoleGrant{Identity: rbac.Administrator, Role: "admin"}), sdk.SetRightsMode(mode))
-	})
-}
-
-// checkNoOpenSessions fails if the cell has sessions, because their clients may lack credentials when authentication is enabled.
-func (e *authEditor) checkNoOpenSessions() error {
-	count, example := 0, ""
-	for page, err := range pagetimer.EachPage(e.ctx, e.c.SessionPages(e.ctx)) {
-		if err != nil {
-			return err
-		}
-		for _, s := range page {
-			count++
-			if example == "" {
-				example = fmt.Sprintf("session %d (%s)", s.ID, report.Labels(s.Labels))
-			}
-		}
-	}
-	if count == 0 {
-		return nil
-	}
-	return fmt.Errorf("%s open, such as %s: clients without credentials would lose access. "+
-		"Run conch auth enable --trial first, or skip this check with --now", report.Count(count, "session"), example)
 }
 
 // tokenRequest describes an access token to issue.
@@ -278,7 +142,7 @@ func whoamiCommand() *cobra.Command {
 func authResetCommand() *cobra.Command {
 	dir, token := "", tokenRequest{identity: rbac.Administrator}
 	c := &cobra.Command{
-		Use: "reset", Short: "Recover admin access by creating a new access token offline",
+		Use: "reset", Hidden: true, Short: "Recover admin access by creating a new access token offline",
 		Long: `Use this command when no administrator can log in. Stop a node, run this command on its data
 directory, and start the node again. After the node starts, the new access token has full permissions
 as the identity "admin", and all earlier tokens of "admin" are revoked. The reset is applied only

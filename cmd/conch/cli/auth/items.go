@@ -65,10 +65,11 @@ and --exactly limit the role to certain names of locks, keys and other resources
 With --lifetime, the role is revoked automatically. Revoking a role does not release locks that the
 identity already holds.
 
-The roles reader, client, operator and admin are built in. List their rules with conch auth role ls.`,
+The roles monitor, reader, client, operator, on-call and admin are built in. List their rules with
+conch auth role ls.`,
 		Example: `  conch auth grant add client team-a/cron --under team-a
   conch auth grant add reader team-a/
-  conch auth grant add operator team-a/ann --lifetime 8h`,
+  conch auth grant add on-call team-a/ann --lifetime 8h`,
 		Args: app.ExactArgs("ROLE", "IDENTITY"),
 		RunE: runWithAuthEditor(func(e *authEditor, args []string) error {
 			set, lasts := sdk.Give, ""
@@ -210,9 +211,6 @@ func identityCommand() *cobra.Command {
 		one("rm", "Remove an identity with its roles and credentials; a blocked identity stays blocked", "removed", sdk.RemoveIdentity))
 }
 
-// defaultTokenLifetime is how long a new access token is valid without --lifetime.
-const defaultTokenLifetime = 90 * 24 * time.Hour
-
 func checkLifetime(d time.Duration) error {
 	if d < 0 || d%time.Millisecond != 0 {
 		return app.UsageErrorf("--lifetime must be a positive whole number of milliseconds, or 0 for no expiry, got %v", d)
@@ -241,7 +239,7 @@ identity, so that one job cannot use another job's session.`,
 			})
 		}),
 	}
-	create.Flags().DurationVar(&token.lifetime, "lifetime", defaultTokenLifetime, "`DURATION` until the token expires; 0 for no expiry")
+	create.Flags().DurationVar(&token.lifetime, "lifetime", 0, "`DURATION` until the token expires (default: never)")
 	token.addOutFlag(create)
 	endSessions := false
 	revoke := &cobra.Command{
