@@ -39,6 +39,9 @@ type Config struct {
 	// Endpoints lists 1 to 64 client addresses (host:port) of nodes, which are tried in order. One reachable node is
 	// enough: the client discovers the leader and connects to it. Each address of a name counts as a node, and the name is
 	// resolved again for each new connection.
+	//
+	// In place of addresses, Endpoints may hold the URL that conch access prints, conch://KEY:TOKEN@HOST,HOST/CELL. The URL enables
+	// TLS, and supplies the CA, the access token and the cell, unless the fields below set them.
 	Endpoints []string
 	// Cell selects a cell, one of the cluster's independent Raft groups. The default is "default".
 	Cell string
@@ -106,12 +109,17 @@ type Config struct {
 	// suspended; its origin does not matter. The default on Linux is CLOCK_BOOTTIME.
 	Now func() time.Duration
 
+	urlToken   func() string                                            // nil without a token from a URL; a function, so that printing a Config reveals nothing
 	lookupHost func(ctx context.Context, host string) ([]string, error) // nil if Dial resolves names
 }
 
 // withDefaults returns the configuration with defaults filled in, or an error that names the invalid field and its allowed
 // values.
 func (c Config) withDefaults() (Config, error) {
+	c, err := c.expandURL()
+	if err != nil {
+		return c, invalidArgument("dial", "", "config: %v", err)
+	}
 	if len(c.Endpoints) == 0 || len(c.Endpoints) > maxEndpoints {
 		return c, invalidArgument("dial", "", "config: got %d endpoints: must be between 1 and %d", len(c.Endpoints), maxEndpoints)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"runtime"
 	"strings"
 
@@ -17,10 +18,22 @@ import (
 // maxCredentialBytes limits the size of a credential file.
 const maxCredentialBytes = 16 << 10
 
+var (
+	// credentialPattern matches an access token or a JWT. The client sends nothing else from a file, because a path below /proc
+	// can come to name an unrelated file.
+	credentialPattern = regexp.MustCompile(`^(conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*)$`)
+	// inheritedFilePattern matches the path under which conch passes the token of its URL to the commands that it runs.
+	inheritedFilePattern = regexp.MustCompile(`^/proc/\d+/fd/\d+$`)
+)
+
 // readCredential reads a credential from a file. Its errors never include the file's content.
 func readCredential(path string) (string, error) {
 	f, err := os.Open(path)
 	err = secretfile.Redact(err)
+	if err != nil && inheritedFilePattern.MatchString(path) {
+		return "", fmt.Errorf("cannot read the credential: %w: conch passes its access token only to processes of its own user, "+
+			"and only until it exits: give this process its own CONCH_URL", err)
+	}
 	if errors.Is(err, os.ErrPermission) {
 		return "", fmt.Errorf("cannot read the credential: %w: run as the file's owner, or change the owner with chown", err)
 	}
@@ -46,6 +59,9 @@ func readCredential(path string) (string, error) {
 		return "", fmt.Errorf("cannot read the credential: %s has %d bytes: it must contain one credential of at most %d bytes",
 			path, len(b), maxCredentialBytes)
 	}
+	if !credentialPattern.MatchString(text) {
+		return "", fmt.Errorf("cannot read the credential: %s contains neither an access token nor a JWT", path)
+	}
 	return text, nil
 }
 
@@ -68,6 +84,8 @@ func (c *Config) Credential(conn net.Conn) (text string, err error) {
 		text, err = c.GetCredential()
 	case c.CredentialFile != "":
 		text, err = readCredential(c.CredentialFile)
+	case c.urlToken != nil:
+		text = c.urlToken()
 	}
 	if err != nil || text == "" {
 		return "", err

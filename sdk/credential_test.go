@@ -43,10 +43,10 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 		mode os.FileMode
 		want string // expected in the error message
 	}{
-		{"first\n", 0o600, ""},
-		{"second", 0o440, ""},
-		{"\ufeffthird\r\n", 0o600, ""},
-		{"secret", 0o644, "chmod 600"},
+		{"conch_first\n", 0o600, ""},
+		{"conch_second", 0o440, ""},
+		{"\ufeffconch_third\r\n", 0o600, ""},
+		{"conch_secret", 0o644, "chmod 600"},
 		{" \n", 0o600, "one credential"},
 		{strings.Repeat("x", maxCredentialBytes+1), 0o600, "at most"},
 	} {
@@ -65,9 +65,9 @@ func TestCredentialFileMustBePrivateAndWellFormed(t *testing.T) {
 			t.Errorf("file %.10q, mode %o: the error %q reveals the credential", x.text, x.mode, err)
 		}
 	}
-	write("\xff\xfeo\x00k\x00\r\x00\n\x00", 0o600)
-	if text, err := c.Credential(nil); err != nil || text != "ok" {
-		t.Errorf("UTF-16 file: Credential returned %q and the error %v, want \"ok\" and no error", text, err)
+	write("\xff\xfee\x00y\x00.\x00a\x00.\x00\r\x00\n\x00", 0o600)
+	if text, err := c.Credential(nil); err != nil || text != "ey.a." {
+		t.Errorf("UTF-16 file: Credential returned %q and the error %v, want \"ey.a.\" and no error", text, err)
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestWorldReadableCredentialIsAcceptedFromKubernetesMount(t *testing.T) {
 		dir := t.TempDir()
 		t.Chdir(dir)
 		file := filepath.Join(dir, x.folder, "token")
-		err := errors.Join(os.Mkdir(x.folder, 0o700), os.WriteFile(file, []byte("secret"), 0o600),
+		err := errors.Join(os.Mkdir(x.folder, 0o700), os.WriteFile(file, []byte("conch_secret"), 0o600),
 			os.Chmod(file, x.mode), os.Symlink(x.folder+"/token", "token"))
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/failover"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
@@ -123,7 +124,7 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 }
 
 // connect tries all endpoints repeatedly until one responds. It returns nil if ctx is done, or if the client's credential is
-// still rejected after authTimeout.
+// still rejected after authTimeout. A client that has never connected also gives up if a node does not match its cluster key.
 func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
 	defer func() { d.backingOff, d.allTimedOut = false, false }()
@@ -139,6 +140,9 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 		d.backingOff, d.allTimedOut = true, time.Since(raceBegan) >= d.cfg.DialTimeout
 		open = d.open // A node without a quorum is better than no node.
 		if d.cfg.Now()-began >= authTimeout && d.authError() != nil {
+			return nil
+		}
+		if !d.reconnecting && d.hasWrongKey() {
 			return nil
 		}
 		if !sleepContext(ctx, pause.NextBackOff()) {
@@ -189,6 +193,13 @@ func (d *dialer) authErrorLocked() error {
 		}
 	}
 	return nil
+}
+
+// hasWrongKey reports whether the certificate of an endpoint did not match the client's cluster key.
+func (d *dialer) hasWrongKey() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.knownEndpointsLocked(), func(e string) bool { return errors.Is(d.failures[e], clusterurl.ErrWrongKey) })
 }
 
 // staggerDelay returns how long to wait for an endpoint before the next one is tried in parallel. An endpoint that refuses the

@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"unicode"
 
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/internal/textfile"
 )
@@ -23,12 +25,15 @@ const defaultEndpoint = "127.0.0.1:7654"
 // ConfigFromEnv returns the configuration in the environment variables that the conch command and the other clients read. Pass the
 // result to [Dial], which itself ignores the environment. To override a variable, set its field before you call Dial.
 //
+//	CONCH_URL              Endpoints, TLS, the access token and Cell, as conch access prints them
 //	CONCH_ENDPOINTS        Endpoints, separated by commas; the default is 127.0.0.1:7654
 //	CONCH_CELL             Cell
 //	CONCH_CREDENTIAL_FILE  CredentialFile
 //	CONCH_INSECURE         PlainCredential
 //	CONCH_CACERT           GetTLS: the file of the CA that verifies the nodes
 //	CONCH_CERT, CONCH_KEY  GetTLS: the files of the client certificate and its key
+//
+// The other variables supply only what CONCH_URL lacks, and CONCH_ENDPOINTS must have an address in common with it.
 //
 // An empty variable counts as unset. CONCH_CACERT or CONCH_CERT enables TLS; without CONCH_CACERT, the system's CAs verify the nodes.
 // CONCH_TLS_KEY, which conch sets for the commands that it runs, overrides CONCH_KEY.
@@ -44,10 +49,13 @@ func ConfigFromEnv() (Config, error) {
 }
 
 func readEnvironment() (Config, error) {
-	list := os.Getenv("CONCH_ENDPOINTS")
-	endpoints, err := parseEndpoints(list)
+	url, err := clusterurl.FromEnvironment(os.Getenv)
 	if err != nil {
-		return Config{}, fmt.Errorf("CONCH_ENDPOINTS: %w", err)
+		return Config{}, err
+	}
+	endpoints, err := readEndpoints(url)
+	if err != nil {
+		return Config{}, err
 	}
 	insecure := strings.ToLower(strings.TrimSpace(os.Getenv("CONCH_INSECURE")))
 	cfg := Config{
@@ -61,13 +69,40 @@ func readEnvironment() (Config, error) {
 		files.keyVariable = "CONCH_KEY"
 	}
 	files.key = os.Getenv(files.keyVariable)
+	if url != nil {
+		cfg.Cell = cmp.Or(url.Cell, cfg.Cell)
+		if url.Token != "" {
+			cfg.CredentialFile, cfg.urlToken = "", func() string { return url.Token }
+		}
+		if url.Key != "" {
+			files.ca, files.clusterKey = "", url.Key
+		}
+	}
 	switch {
 	case files.ca != "" || files.cert != "":
 		cfg.GetTLS, err = files.newReloader()
-	case strings.Contains(strings.ToLower(list), "https://"):
+	case url != nil:
+		cfg.TLS, err = clusterurl.TLS(url.Key)
+	case strings.Contains(strings.ToLower(os.Getenv(clusterurl.EndpointsVariable)), "https://"):
 		err = errors.New("CONCH_ENDPOINTS with https:// requires CONCH_CACERT, the CA certificate for verifying the nodes")
 	}
 	return cfg, err
+}
+
+// readEndpoints returns the endpoints of url, or those of CONCH_ENDPOINTS if url is nil.
+func readEndpoints(url *clusterurl.URL) ([]string, error) {
+	list := os.Getenv(clusterurl.EndpointsVariable)
+	if url != nil && (strings.TrimSpace(list) == "" || clusterurl.Is(list)) {
+		return url.Endpoints, nil
+	}
+	endpoints, err := parseEndpoints(list)
+	if err != nil {
+		return nil, fmt.Errorf("CONCH_ENDPOINTS: %w", err)
+	}
+	if url != nil {
+		return url.Endpoints, url.CheckEndpoints(endpoints)
+	}
+	return endpoints, nil
 }
 
 // parseEndpoints splits a list of addresses at commas, semicolons and white space. An address may be quoted, or be an HTTP URL.
@@ -105,6 +140,7 @@ func isHostPort(address string) bool {
 type tlsFiles struct {
 	ca, cert, key string
 	keyVariable   string // the environment variable that named the key
+	clusterKey    string // the key of CONCH_URL, which verifies the nodes in place of ca
 }
 
 // newReloader loads the files, and returns a function for Config.GetTLS that loads them again at each call.
@@ -125,7 +161,10 @@ func (f tlsFiles) newReloader() (func() *tls.Config, error) {
 }
 
 func (f tlsFiles) load() (*tls.Config, error) {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
+	cfg, err := clusterurl.TLS(f.clusterKey)
+	if err != nil {
+		return nil, err
+	}
 	if f.ca != "" {
 		ca, err := readPEM("CONCH_CACERT", f.ca)
 		if err != nil {

@@ -29,7 +29,7 @@ func TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs(t *testing.T) {
 		return
 	}
 	const script = `set -e; cd "$1"
-for d in fixed changing; do mkdir $d; mount -t tmpfs none $d; echo secret >$d/token; chmod 644 $d/token; done
+for d in fixed changing; do mkdir $d; mount -t tmpfs none $d; echo conch_secret >$d/token; chmod 644 $d/token; done
 mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs$'`
 	dir := t.TempDir()
 	c := exec.Command("unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh", dir, os.Args[0])

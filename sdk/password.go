@@ -36,7 +36,7 @@ func Login(ctx context.Context, cfg Config, identity, text string) (token string
 		return "", err
 	}
 	dial := cfg.Dial
-	cfg.CredentialFile, cfg.GetCredential = "", nil
+	cfg.CredentialFile, cfg.GetCredential, cfg.urlToken = "", nil, nil
 	cfg.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
 		conn, err := dial(ctx, endpoint)
 		if err == nil && !cfg.maySendSecret(conn) {

@@ -90,3 +90,17 @@ func TLS(key string) (*tls.Config, error) {
 	cfg.RootCAs.AddCert(anchor)
 	return cfg, nil
 }
+
+// ErrWrongKey means that a node's certificate was not issued under the client's cluster key.
+var ErrWrongKey = errors.New("the cluster key in CONCH_URL does not match the node's certificate: " +
+	"the URL is for another cluster, or the cluster secret was rotated; get a new URL with conch access")
+
+// HasKey reports whether a TLS configuration, which may be nil, verifies the nodes with a cluster key.
+func HasKey(cfg *tls.Config) bool { return cfg != nil && cfg.ServerName == ServerName }
+
+// IsWrongKey reports whether a connection with the TLS configuration cfg has failed with err because of the cluster key.
+func IsWrongKey(cfg *tls.Config, err error) bool {
+	var invalid x509.CertificateInvalidError
+	isWrongClock := errors.As(err, &invalid) && invalid.Reason == x509.Expired
+	return HasKey(cfg) && errors.As(err, new(*tls.CertificateVerificationError)) && !isWrongClock
+}

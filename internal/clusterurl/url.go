@@ -19,9 +19,6 @@ import (
 	"github.com/conch-lock/conch/internal/bounds"
 )
 
-// Variable is the environment variable that holds a client's URL.
-const Variable = "CONCH_URL"
-
 const (
 	scheme       = "conch://"
 	defaultPort  = "7654"
@@ -146,14 +143,3 @@ func (u URL) String() string {
 
 // GoString returns the same text as String, so that %#v does not print the token.
 func (u URL) GoString() string { return u.String() }
-
-// CheckEndpoints returns an error if none of the endpoints, which come from CONCH_ENDPOINTS, is in the URL. The two variables then
-// probably name two clusters, and a client that ignores CONCH_URL would not share its locks with the other clients.
-func (u URL) CheckEndpoints(endpoints []string) error {
-	for _, endpoint := range endpoints {
-		if slices.ContainsFunc(u.Endpoints, func(own string) bool { return strings.EqualFold(own, endpoint) }) {
-			return nil
-		}
-	}
-	return errors.New("CONCH_URL and CONCH_ENDPOINTS have no address in common: unset one of them")
-}

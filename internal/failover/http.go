@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 // httpStagger is how long a readiness check may take before the next node is tried in parallel.
@@ -54,7 +56,13 @@ func (c HTTPConfig) NewNode(target Target) *Node {
 }
 
 // RoundTrip implements [http.RoundTripper].
-func (n *Node) RoundTrip(r *http.Request) (*http.Response, error) { return n.transport.RoundTrip(r) }
+func (n *Node) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := n.transport.RoundTrip(r)
+	if clusterurl.IsWrongKey(n.transport.TLSClientConfig, err) {
+		err = clusterurl.ErrWrongKey
+	}
+	return resp, err
+}
 
 // Close closes the node's idle connections.
 func (n *Node) Close() { n.transport.CloseIdleConnections() }

@@ -12,8 +12,8 @@ import (
 var ErrNotAFileName = errors.New(
 	"expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
 
-// secretPattern matches an access token, a JWT, and PEM text, also in base64. Environment files can leave quotes.
-var secretPattern = regexp.MustCompile(`(?s)^[\s"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)`)
+// secretPattern matches an access token, also in a URL, a JWT, and PEM text, also in base64. Environment files can leave quotes.
+var secretPattern = regexp.MustCompile(`(?s)^[\s"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|:conch_.{50}|-----(BEGIN|END)`)
 
 // LooksLikeSecret reports whether a supposed file name must stay out of messages.
 func LooksLikeSecret(name string) bool { return secretPattern.MatchString(name) }

@@ -40,6 +40,9 @@ Results go to standard output, and messages to standard error. Every flag has an
 such as CONCH_ENDPOINTS for --endpoints. If a flag's variable is not CONCH_ plus the flag's name, the
 flag's help names the variable.
 
+CONCH_URL, which conch access prints, holds the addresses, the CA's key, an access token and the cell.
+It overrides the variables for those settings, and flags on the command line override it.
+
 Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. To pass an argument
 that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for
 "ls".` + app.ExitCodesHelp(),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -24,11 +25,13 @@ const (
   conch ui                      open the web UI
 `
 	hintsWithoutCluster = `  conch dev                           start a local development cluster
-  export CONCH_ENDPOINTS=HOST:7654    connect to an existing cluster
+  export CONCH_URL=conch://...        connect to a cluster, with the URL from conch access
+  export CONCH_ENDPOINTS=HOST:7654    connect to a cluster without TLS
   conch serve --help                  learn how to run a node
   conch status                        retry, and show the connection error
 `
 	hintsWithoutCredentials = `  conch login NAME                       log in with a password
+  export CONCH_URL=conch://...           use the URL from conch access
   export CONCH_CREDENTIAL_FILE=FILE      use an access token
   conch auth whoami                      show your identity and permissions
 `
@@ -69,6 +72,8 @@ func printWelcome(ctx context.Context, a *app.App) error {
 		state, next = "The cluster at "+where+" requires authentication", hintsWithoutCredentials
 	case errors.Is(err, sdk.ErrNoLeader):
 		state = "The cluster at " + where + " has no leader"
+	case errors.Is(err, clusterurl.ErrWrongKey):
+		state, next = "Cannot connect to "+where+": "+clusterurl.ErrWrongKey.Error(), hintsWithoutCluster
 	case errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded):
 		state, next = "No cluster is reachable at "+where, hintsWithoutCluster
 	default:

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"storj.io/drpc"
 )
 
@@ -22,13 +23,20 @@ func (e *handshakeError) Error() string { return e.text }
 func (e *handshakeError) Unwrap() error { return e.cause }
 
 // explainHandshakeError names the remedy if an error suggests a wrong port or wrong TLS settings.
-func explainHandshakeError(err error, usesTLS bool) error {
+func explainHandshakeError(err error, secure *tls.Config) error {
 	const (
 		caSetting = "--cacert or CONCH_CACERT"
 		checkPort = "check that this is a Conch client port"
 	)
-	checkTLS := "if the node does not use TLS, remove " + caSetting + ", or else "
-	if !usesTLS {
+	if clusterurl.IsWrongKey(secure, err) {
+		return clusterurl.ErrWrongKey
+	}
+	tlsSetting := caSetting
+	if clusterurl.HasKey(secure) {
+		tlsSetting = clusterurl.Variable
+	}
+	checkTLS := "if the node does not use TLS, remove " + tlsSetting + ", or else "
+	if secure == nil {
 		checkTLS = "if the node uses TLS, set " + caSetting + ", or else "
 	}
 	var text string
@@ -38,7 +46,7 @@ func explainHandshakeError(err error, usesTLS bool) error {
 	case drpc.ProtocolError.Has(err):
 		text = "the other side does not speak the Conch protocol: " + checkTLS + checkPort
 	case errors.As(err, new(tls.RecordHeaderError)):
-		text = "the other side does not use TLS: remove " + caSetting + ", or " + checkPort
+		text = "the other side does not use TLS: remove " + tlsSetting + ", or " + checkPort
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		text = "TLS handshake failed: certificate signed by unknown authority: set " + caSetting + " to this cluster's CA certificate"
 	case errors.As(err, new(x509.HostnameError)):

@@ -94,7 +94,7 @@ func Handshake(ctx context.Context, raw net.Conn, endpoint string, cfg Handshake
 		return l, nil
 	}
 	_ = raw.Close()
-	return nil, explainHandshakeError(streamError(err, cfg.ConvertError), cfg.TLS != nil)
+	return nil, explainHandshakeError(streamError(err, cfg.ConvertError), cfg.TLS)
 }
 
 func handshake(ctx context.Context, raw net.Conn, endpoint string, cfg HandshakeConfig) (*Link, error) {

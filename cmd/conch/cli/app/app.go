@@ -20,6 +20,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/accesstoken"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -59,11 +60,12 @@ type App struct {
 	// ConfigDir returns the user's configuration directory, where logins are saved. If it is nil, logins are unavailable.
 	ConfigDir func() (string, error)
 
-	Cmd      *cobra.Command // the running command; nil until the command line has been parsed
-	Global   GlobalFlags
-	Quiet    bool       // suppresses progress messages and expected errors
-	StderrMu sync.Mutex // serializes messages on standard error
-	renewers ssoRenewers
+	Cmd       *cobra.Command // the running command; nil until the command line has been parsed
+	Global    GlobalFlags
+	Quiet     bool       // suppresses progress messages and expected errors
+	StderrMu  sync.Mutex // serializes messages on standard error
+	renewers  ssoRenewers
+	tokenFile tokenFile
 }
 
 // New returns an App on the streams and the environment of the process.
@@ -85,6 +87,7 @@ func localInterfaceAddrs() []net.Addr {
 }
 
 // PrintError prints the error of a command to standard error. path is the command's name, such as "conch kv put".
+// Errors quote misplaced arguments, which can be URLs, so PrintError redacts access tokens.
 func (a *App) PrintError(err error, path string) {
 	var s *run.Status
 	if err == nil || (errors.As(err, &s) && s.Err == nil) || (a.Quiet && !ignoresQuiet(err)) {
@@ -103,7 +106,9 @@ func (a *App) PrintError(err error, path string) {
 		}
 	case errors.As(err, new(run.OuterHolderError)):
 		note = ": this command already runs under that holder"
-	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) &&
+	case a.Global.usesURL && isRefusedEverywhere(err):
+		note = "; start the nodes, or correct the addresses in CONCH_URL"
+	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) && !a.Global.usesURL &&
 		slices.Equal(a.Global.Endpoints, []string{DefaultEndpoint}):
 		note = "; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS"
 	case isRefusedEverywhere(err):
@@ -111,7 +116,7 @@ func (a *App) PrintError(err error, path string) {
 	}
 	if p.JSON {
 		f := p.FailureOf(err)
-		f.Message += note
+		f.Message = accesstoken.Redact(f.Message) + note
 		if isUsage {
 			f.Code = "USAGE"
 		}
@@ -120,7 +125,7 @@ func (a *App) PrintError(err error, path string) {
 		_ = p.WriteJSON(f)
 		return
 	}
-	printMessage(a, priority, "%s%s", p.DescribeError(err), note)
+	printMessage(a, priority, "%s%s", accesstoken.Redact(p.DescribeError(err)), note)
 	if isUsage {
 		fmt.Fprintf(a.Err, "See %s --help.\n", path)
 	}

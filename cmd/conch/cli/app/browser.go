@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"runtime"
 )
@@ -26,6 +27,8 @@ func openBrowser(getenv func(string) (string, bool)) func(context.Context, strin
 				return errors.New("no graphical display")
 			}
 		}
-		return exec.CommandContext(ctx, with[0], append(with[1:], address)...).Run()
+		cmd := exec.CommandContext(ctx, with[0], append(with[1:], address)...)
+		cmd.Env = withoutSecrets(os.Environ())
+		return cmd.Run()
 	}
 }

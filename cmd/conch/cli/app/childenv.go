@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 // tlsKeyVariable passes --key to child commands. CONCH_KEY cannot do that, because it holds the changed key whenever
@@ -15,6 +17,7 @@ const (
 	EventVariable  = "CONCH_EVENT"
 
 	CredentialVariable = "CONCH_CREDENTIAL_FILE"
+	CellVariable       = "CONCH_CELL"
 )
 
 // EventVariables returns the names of the environment variables that describe a change to the command of conch kv watch.
@@ -28,14 +31,17 @@ const (
 	JobStateVariable = "CONCH_JOB_STATE"
 )
 
-// clusterVariables returns the environment variables that let nested conch commands reach the same cluster. File paths are
-// absolute, so they work from any directory.
-func clusterVariables(a *App) []string {
-	g := a.Global
-	own := []string{EndpointsVariable(a)}
-	if g.Cell != DefaultCell || g.cellInFile {
-		own = append(own, "CONCH_CELL="+g.Cell)
+// cellVariables returns the entry that passes the cell to a child command, unless the child would select that cell by default.
+func cellVariables(g *GlobalFlags) []string {
+	if g.Cell == DefaultCell && !g.cellInFile {
+		return nil
 	}
+	return []string{CellVariable + "=" + g.Cell}
+}
+
+// securityVariables returns the entries that pass the flags for TLS and authentication to a child command. File paths are absolute, so
+// they work from any directory.
+func securityVariables(g *GlobalFlags) (own []string) {
 	for _, file := range []struct{ variable, path string }{
 		{"CONCH_CACERT", g.CACert}, {"CONCH_CERT", g.Cert}, {tlsKeyVariable, g.Key}, {CredentialVariable, g.CredentialFile},
 	} {
@@ -60,11 +66,44 @@ func EndpointsVariable(a *App) string {
 
 // ChildEnvironment returns the environment for a command that conch runs. It starts with this process's environment, and removes
 // the variables named in not, which may describe an outer command. It then adds own (KEY=value entries) and the connection
-// settings.
+// settings, so that nested clients reach the same cluster. The result has neither an access token nor the cluster secret.
 func (a *App) ChildEnvironment(not []string, own ...string) []string {
-	own = slices.Concat(own, clusterVariables(a))
+	own = slices.Concat(own, []string{EndpointsVariable(a)}, cellVariables(&a.Global), securityVariables(&a.Global))
+	u := a.Global.URL()
+	if u != nil {
+		own = append(own, clusterurl.Variable+"="+u.String())
+	}
+	if u != nil && u.Token != "" {
+		if path, err := a.tokenFile.pathFor(u.Token); err != nil {
+			Warn(a, "cannot pass the access token of CONCH_URL to the command: %v", err)
+		} else {
+			own = append(own, CredentialVariable+"="+path)
+		}
+	}
+	return a.environmentWith(not, own)
+}
+
+// CallEnvironment returns the environment for another conch process that connects with the settings of this process. Unlike
+// ChildEnvironment, it leaves the token in CONCH_URL, and lets the process look for the local node, which may start later.
+func (a *App) CallEnvironment() []string {
+	own, u := securityVariables(&a.Global), a.Global.URL()
+	switch {
+	case u != nil:
+		own = append(own, clusterurl.Variable+"="+u.Text())
+	case IsFlagSet(a.Cmd, "endpoints"):
+		own = append(own, EndpointsVariable(a))
+	}
+	// The cell of a URL must not outlast the URL, which a crontab can replace.
+	if a.Global.Cell == DefaultCell || flagSource(a.Cmd.Flags().Lookup("cell")) != clusterurl.Variable {
+		own = append(own, cellVariables(&a.Global)...)
+	}
+	return a.environmentWith([]string{clusterurl.EndpointsVariable}, own)
+}
+
+// environmentWith returns this process's environment without its connection settings and the variables named in not, followed by own.
+func (a *App) environmentWith(not, own []string) []string {
 	drop := map[string]bool{
-		"CONCH_CELL":       true,
+		CellVariable:       true,
 		"CONCH_CACERT":     true,
 		"CONCH_CERT":       true,
 		"CONCH_KEY":        a.Global.preferSocket, // the key of an ignored node certificate
@@ -80,7 +119,7 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 		drop[name] = true
 	}
 	var env []string
-	for _, kv := range a.Environ() {
+	for _, kv := range withoutSecrets(a.Environ()) {
 		if name, _, _ := strings.Cut(kv, "="); !drop[name] {
 			env = append(env, kv)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 // variablePrefix is the prefix of all environment variables that conch reads.
@@ -90,7 +91,7 @@ func (a *App) IsUnderVariableReplaced() bool {
 	return run.DescribesEnclosingCommand(value)
 }
 
-// ApplyEnvironment sets the flags that are not on the command line from their environment variables.
+// ApplyEnvironment sets the flags that are not on the command line from their environment variables, and from CONCH_URL.
 func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 	var wrong error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -99,7 +100,7 @@ func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 		}
 		value, ok := a.lookupFlagEnv(f)
 		value = strings.TrimSuffix(value, "\r") // environment files written on Windows end their lines with CRLF
-		if !ok || value == "" {
+		if !ok || value == "" || (f.Name == "endpoints" && clusterurl.Is(value)) {
 			return
 		}
 		parts := []string{value}
@@ -119,7 +120,10 @@ func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 		}
 		SetSource(f, EnvVarName(f))
 	})
-	return wrong
+	if wrong != nil {
+		return wrong
+	}
+	return a.applyURL(cmd)
 }
 
 // VisitFlags calls f with the flags of cmd and of all commands below it.
@@ -148,7 +152,7 @@ type KnownVariables []string
 func ListVariables(root *cobra.Command) KnownVariables {
 	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
 		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable},
-		[]string{JobVariable, JobStateVariable})
+		[]string{JobVariable, JobStateVariable, clusterurl.Variable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
 	return known
 }

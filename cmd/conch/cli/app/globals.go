@@ -35,6 +35,10 @@ type GlobalFlags struct {
 	CredentialFile string // the value of --credential-file
 	Insecure       bool
 
+	// usesURL is set if the command has a CONCH_URL. clusterKey and token are its parts, unless a flag overrides them.
+	usesURL           bool
+	clusterKey, token string
+
 	httpsFlags []string // the names of the flags whose address starts with https://
 
 	// preferSocket makes every command try the local node's Unix socket first; see ignoreNodeCertificate.
@@ -100,7 +104,7 @@ func (g *GlobalFlags) certificateFiles() certificates.Files {
 // certificate files for each connection, because a command may hold its lock for days.
 func (a *App) ClientTLS() (func() *tls.Config, error) {
 	g := a.Global
-	if g.CACert == "" && g.Cert == "" {
+	if g.CACert == "" && g.Cert == "" && !g.usesURL {
 		if slices.Contains(g.httpsFlags, "endpoints") {
 			return nil, UsageErrorf("--endpoints with https:// requires --cacert FILE, the CA certificate for verifying servers")
 		}
@@ -111,12 +115,16 @@ func (a *App) ClientTLS() (func() *tls.Config, error) {
 		return nil, err
 	}
 	var complaint atomic.Value
-	return func() *tls.Config {
+	secure := func() *tls.Config {
 		if _, err := set.Reload(); err != nil && complaint.Swap(err.Error()) != err.Error() {
 			Warn(a, "%v; still using the previous certificates", err)
 		}
 		return set.ClientConfig()
-	}, nil
+	}
+	if g.clusterKey != "" {
+		return trustClusterKey(secure, g.clusterKey)
+	}
+	return secure, nil
 }
 
 // Connect dials the cell within --timeout.
@@ -146,6 +154,9 @@ func (a *App) ClientConfig() (sdk.Config, error) {
 	file, source := a.credentialFile(), a.Global.pipedCredential
 	if source == nil || file != a.Global.pipePath {
 		source = ssoTokenSource(a, file)
+	}
+	if token := a.Global.urlToken(); token != "" {
+		source = func() (string, error) { return token, nil }
 	}
 	return sdk.Config{
 		Endpoints: a.Global.Endpoints, Cell: a.Global.Cell, GetTLS: secure,

@@ -16,7 +16,7 @@ func TestCredentialFromPipeServesEveryConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	fmt.Fprintln(w, "secret")
+	fmt.Fprintln(w, "conch_secret")
 	_ = w.Close()
 	a := &App{}
 	a.Global.Register(&pflag.FlagSet{})
@@ -29,8 +29,8 @@ func TestCredentialFromPipeServesEveryConnection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := cfg.Credential(nil); got != "secret" {
-			t.Errorf("connection %d has the credential %q, error %v, want \"secret\"", connection, got, err)
+		if got, err := cfg.Credential(nil); got != "conch_secret" {
+			t.Errorf("connection %d has the credential %q, error %v, want \"conch_secret\"", connection, got, err)
 		}
 	}
 }

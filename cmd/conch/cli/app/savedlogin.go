@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/sso"
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -40,7 +42,7 @@ func SaveTokenAndCreate(flag, out, secret string, create func() error) error {
 	return err
 }
 
-// LoginFile returns the path of the saved login for the selected endpoints and cell. Each cell has its own file, so that a token
+// LoginFile returns the path of the saved login for the selected cluster and cell. Each cell has its own file, so that a token
 // is never sent to another cell.
 func (a *App) LoginFile() (string, error) {
 	if a.ConfigDir == nil {
@@ -51,25 +53,29 @@ func (a *App) LoginFile() (string, error) {
 		return "", err
 	}
 	nodes := slices.Sorted(slices.Values(a.Global.Endpoints))
-	sum := sha256.Sum256([]byte(a.Global.Cell + "\x00" + strings.Join(nodes, ",")))
+	sum := sha256.Sum256([]byte(a.Global.Cell + "\x00" + cmp.Or(a.Global.clusterKey, strings.Join(nodes, ","))))
 	return filepath.Join(dir, "conch", "logins", fmt.Sprintf("%x", sum[:8])), nil
 }
 
 // warnOfExpiry warns that the access token or the client certificate expires soon.
 func (a *App) warnOfExpiry(at time.Time) {
-	if a.credentialFile() == "" && a.Global.Cert != "" {
+	source := a.credentialFile()
+	if a.Global.urlToken() != "" {
+		source = clusterurl.Variable
+	}
+	if source == "" && a.Global.Cert != "" {
 		Warn(a, "the client certificate in %s expires soon, at %s: renew it, for example with conch certs renew",
 			report.Escape(a.Global.Cert), a.Printer(a.Err).FormatTime(at))
 		return
 	}
 	Warn(a, "the access token in %s expires soon, at %s: renew it, or ask an administrator for a new token",
-		report.Escape(a.credentialFile()), a.Printer(a.Err).FormatTime(at))
+		report.Escape(source), a.Printer(a.Err).FormatTime(at))
 }
 
 // CredentialFile returns the file given by --credential-file, or else the file of a saved login. It returns "" if there is
-// neither.
+// neither, or if CONCH_URL has a token.
 func (a *App) credentialFile() string {
-	if a.Global.CredentialFile != "" {
+	if a.Global.CredentialFile != "" || a.Global.token != "" {
 		return a.Global.CredentialFile
 	}
 	path, err := a.LoginFile()

@@ -8,14 +8,15 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/secretfile"
 )
 
 // secretFileFlag matches the names of the flags for a file with a credential, a key or a certificate.
 var secretFileFlag = regexp.MustCompile(`^[a-z-]*(key|keys|cert|(credential|password|secret)-file)$`)
 
-// CheckSecretFileArgs rejects a command line that has a secret in place of the name of its file. It must run before the command line is
-// parsed, because the errors of parsing repeat the arguments.
+// CheckSecretFileArgs rejects a command line that has a secret in place of the name of its file, or a URL in place of endpoints. It must
+// run before the command line is parsed, because the errors of parsing repeat the arguments.
 func CheckSecretFileArgs(args []string) error {
 	for i, arg := range args {
 		if arg == "--" {
@@ -24,6 +25,9 @@ func CheckSecretFileArgs(args []string) error {
 		flag, value, hasValue := strings.Cut(arg, "=")
 		if !hasValue && i+1 < len(args) {
 			value = args[i+1]
+		}
+		if flag == "--endpoints" && clusterurl.Is(value) {
+			return UsageErrorf("--endpoints takes no cluster URL, because all users can see a command line: set CONCH_URL instead")
 		}
 		if strings.HasPrefix(flag, "--") && isSecretInPlaceOfFile(flag[2:], value) {
 			return UsageErrorf("%s: %v", flag, secretfile.ErrNotAFileName)

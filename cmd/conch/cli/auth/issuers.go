@@ -86,7 +86,7 @@ with --kubernetes-issuer. If the nodes cannot reach the issuer, pass the keys as
 			i.Name = args[0]
 			if i.URL == "" {
 				return app.UsageErrorf("--url is required: the issuer URL, as in the iss claim of its tokens")
-			}
+						}
 			i.URL = strings.TrimSuffix(i.URL, "/.well-known/openid-configuration") // Keycloak and Entra ID show only this URL.
 			if client != "" {
 				if keys == "" && !strings.HasPrefix(i.URL, "https://") { // Okta shows only a domain.
@@ -127,6 +127,7 @@ with --kubernetes-issuer. If the nodes cannot reach the issuer, pass the keys as
 	}
 	f := add.Flags()
 	f.StringVar(&i.URL, "url", "", "issuer `URL`, as in the iss claim of its tokens")
+	app.SetEnvVarName(f, "url", "CONCH_ISSUER_URL")
 	f.StringVar(&i.Audience, "audience", "conch", "`AUDIENCE` that tokens must have in their aud claim")
 	f.StringVar(&i.Claim, "claim", "", "token `CLAIM` that contains the identity, such as sub")
 	f.StringVar(&client, "client-id", "", "OIDC client `ID` of Conch; enables single sign-on for conch login --sso and the web UI")

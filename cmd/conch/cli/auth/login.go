@@ -23,7 +23,7 @@ func LoginCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "login IDENTITY", Short: "Log in with a password or single sign-on (OIDC)",
 		Long: `Prompts for the password of IDENTITY, and saves an access token in a file that only you can read.
-Later commands with the same --endpoints and --cell use that token, unless --credential-file is set.
+Later commands for the same cluster and cell use it, unless --credential-file or CONCH_URL has a token.
 The login expires after one hour without use, or with conch logout.
 
 --sso logs in through an OpenID Connect provider, in a browser on this machine. Add --code to log in
@@ -78,11 +78,14 @@ single sign-on login lasts as long as the provider keeps renewing its token.`,
 	return c
 }
 
-// warnIfLoginOverridden warns that a credential file takes precedence over the saved login.
+// warnIfLoginOverridden warns that a credential file or the token of CONCH_URL takes precedence over the saved login.
 func warnIfLoginOverridden(a *app.App) {
 	if a.Global.CredentialFile != "" {
 		a.Notify("commands will still use %s instead of this login, because --credential-file or %s is set",
 			report.Escape(a.Global.CredentialFile), app.CredentialVariable)
+	}
+	if u := a.Global.URL(); u != nil && u.Token != "" {
+		a.Notify("commands will still use the token in CONCH_URL instead of this login: to use the login, set CONCH_URL=%v", u)
 	}
 }
 

@@ -177,7 +177,7 @@ func (n *notifier) applyChanges(ctx context.Context) error {
 func (n *notifier) send(ctx context.Context, m alertChange) error {
 	cmd := exec.CommandContext(ctx, n.path)
 	cmd.Args, cmd.Err = n.command, nil // child.Lookup accepts a binary that a dot in PATH has found.
-	cmd.Env = append(n.a.Environ(), app.JobVariable+"="+blankControlCharacters(m.name), app.JobStateVariable+"="+m.state)
+	cmd.Env = n.a.ChildEnvironment(nil, app.JobVariable+"="+blankControlCharacters(m.name), app.JobStateVariable+"="+m.state)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(blankControlCharacters("job "+m.name+" "+m.text)+"\n"), n.a.Out, n.a.Err
 	return cmd.Run()
 }

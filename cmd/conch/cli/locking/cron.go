@@ -49,7 +49,8 @@ output is a socket or a file, they get a pipe, so that they can open /dev/stdout
 %% in a command needs a backslash before it. --check warns about lines that cron reads differently.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
-SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone.
+SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. A line that sets
+CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherited CONCH_URL.
 
 MAILTO has no effect. For failure notices, add a job that sends a message about each job that fails, is
 late or recovers. A heartbeat monitor alerts you if that job stops working:

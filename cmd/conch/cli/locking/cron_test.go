@@ -13,7 +13,7 @@ import (
 )
 
 func TestCronKeepsLastValidCrontabWhenReloadFails(t *testing.T) {
-	a, errs := clitest.NewApp(map[string]string{"TZ": "UTC"})
+	a, errs := newCronApp(t, map[string]string{"TZ": "UTC"})
 	file := &crontabFile{app: a, path: filepath.Join(t.TempDir(), "crontab")}
 	for i, step := range []struct{ text, job, logs string }{
 		{"# conch: a\n@daily true", "a", ""},
@@ -68,7 +68,7 @@ func TestCronPassesFlagsAndVariablesToJobEnvironment(t *testing.T) {
 // resolveJobs returns the jobs of a crontab, for a conch cron with the given environment.
 func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job {
 	t.Helper()
-	a, _ := clitest.NewApp(env)
+	a, _ := newCronApp(t, env)
 	file := &crontabFile{app: a}
 	if problems := file.use("CRON_TZ=UTC\n" + text); problems != nil {
 		t.Fatalf("the crontab has the problems %q, want none", problems)
@@ -77,7 +77,7 @@ func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job
 }
 
 func TestCronErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
-	a, _ := clitest.NewApp(nil)
+	a, _ := newCronApp(t, nil)
 	file := &crontabFile{app: a}
 	got := strings.Join(file.use("# conch: a --fence postgres://user:SECRET@host/db\n@daily true"), "\n")
 	if !strings.Contains(got, "CONCH_FENCE_URL") || strings.Contains(got, "SECRET") {
@@ -123,7 +123,7 @@ func TestCronJobsShareAConnectionOnlyIfTheirSettingsAreEqual(t *testing.T) {
 }
 
 func TestCronJobCellComesFromJobFlagThenCrontabThenCronFlag(t *testing.T) {
-	a, _ := clitest.NewApp(map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
+	a, _ := newCronApp(t, map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
 	a.Global.Cell = "flag"
 	file := &crontabFile{app: a}
 	file.use("# conch: a\n@daily true\nCONCH_CELL=file\n# conch: b\n@daily true\n# conch: c --cell default\n@daily true")

@@ -8,16 +8,19 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/spf13/cobra"
-
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/accesstoken"
 )
 
-// connectionKey returns a text that is equal for jobs whose calls connect in the same way. cmd has parsed the job's flags and environment.
-func connectionKey(cmd *cobra.Command, job *crontab.Job) string {
+// connectionKey returns a text that is equal for jobs whose calls connect in the same way. call has parsed the job's flags and environment.
+func connectionKey(call *app.App, job *crontab.Job) string {
+	cmd := call.Cmd
 	var settings []string
+	if u := call.Global.URL(); u != nil {
+		settings = append(settings, accesstoken.Redact(u.Text())) // A token's ID remains.
+	}
 	for _, name := range []string{"endpoints", "cell", "credential-file", "cacert", "cert", "key", "insecure", "timeout"} {
 		if app.IsFlagSet(cmd, name) {
 			settings = append(settings, name+"="+cmd.Flags().Lookup(name).Value.String())
@@ -29,18 +32,6 @@ func connectionKey(cmd *cobra.Command, job *crontab.Job) string {
 		}
 	}
 	return fmt.Sprintf("%q", settings)
-}
-
-// cellOfJob returns the name of a job's cell, or "" for the default cell. call has parsed the job's flags and environment.
-func cellOfJob(a, call *app.App, job *crontab.Job) string {
-	cell := a.Global.Cell
-	if _, hasVariable := job.Variable("CONCH_CELL"); hasVariable || app.IsOnCommandLine(call.Cmd, "cell") {
-		cell = call.Global.Cell
-	}
-	if cell == app.DefaultCell {
-		return ""
-	}
-	return cell
 }
 
 // cronConnector connects the scheduler to the cluster in the way that a job's own call would.
@@ -102,7 +93,7 @@ func describeCluster(g app.GlobalFlags, isLocal bool) string {
 		cluster = "cell " + report.Escape(g.Cell) + " of " + cluster
 	}
 	if isLocal {
-		cluster += "; a replica that uses another cluster runs every job too: to share one, set CONCH_ENDPOINTS"
+		cluster += "; a replica that uses another cluster runs every job too: to share one, set CONCH_ENDPOINTS or CONCH_URL"
 	}
 	return "using " + cluster
 }

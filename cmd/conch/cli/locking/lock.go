@@ -53,7 +53,8 @@ CMD gets these environment variables:
   CONCH_PREDECESSOR_VALUE   the value that the previous holder left, if any
 
 Connection settings are also passed on: CONCH_CELL, CONCH_CACERT, CONCH_CERT, CONCH_TLS_KEY (for
---key) and CONCH_CREDENTIAL_FILE.
+--key), CONCH_CREDENTIAL_FILE, and CONCH_URL without its token. That token is in the credential file,
+which only the user of conch can read, and only until conch exits.
 
 A paused holder can write after it has lost the lock. To prevent that, CMD first advances the protected
 resource's fence to CONCH_TOKEN, then reads, and sends the token with every write. The resource rejects
@@ -104,7 +105,7 @@ short job can finish before another machine tries the lock, and then runs twice.
 				return err
 			}
 			program := newProgram(a)
-			program.HasCredential = cfg.CredentialFile != "" || a.Global.Cert != ""
+			program.HasCredential = cfg.CredentialFile != "" || cfg.GetCredential != nil || a.Global.Cert != ""
 			// Connect at once, so that the lock request and the check for an election share the next round trip.
 			program.Connect = func(ctx context.Context) (*sdk.Client, error) { return a.Dial(ctx, cfg) }
 			return run.Lock(ctx, program, r.Request, r.Claim)
