@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 const (
@@ -81,6 +82,16 @@ func (s *Server) checkNodeReady(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	return errors.New("catching-up: " + *cmp.Or(s.startup.pending.Load(), new("checking the replicas of this node")))
+}
+
+// checkAdded returns an error with the command that adds this node, while the node waits for that because of [Config.Join].
+func (s *Server) checkAdded() error {
+	if !s.cfg.Join || s.host.Joined() || len(s.defaultCell.loop.Group.Status().Members) > 0 {
+		return nil
+	}
+	return fmt.Errorf("starting: this node waits to be added: on a member's machine, run %s; if it replaces a lost node of that name, run %s",
+		shellcmd.Format("conch members add %s %s", s.cfg.Name, s.cfg.AdvertisePeer),
+		shellcmd.Format("conch members replace %s %s", s.cfg.Name, s.cfg.AdvertisePeer))
 }
 
 // checkCellReady returns nil if this node serves a cell, and has caught up with the cell's leader. It does not need the default cell.

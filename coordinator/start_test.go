@@ -1,11 +1,15 @@
 package coordinator
 
 import (
+	"context"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/testkit/testnet"
 )
 
 // TestJoinRequestIsIgnoredWhileStarting checks that a node ignores a join request that arrives before its cell has a Raft group.
@@ -120,5 +124,23 @@ func TestStatusNamesMissingPeerBeforeBootstrap(t *testing.T) {
 	eventually(t, "the status to name the missing node", func() bool {
 		waits := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
 		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
+	})
+}
+
+func TestWaitingNodeNamesTheCommandWithItsAdvertisedAddress(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		c.killNode(2)
+		for _, join := range []bool{false, true} {
+			moved := testnet.Listen(t, reserveAddress(t))
+			c.change = func(cfg *Config) { cfg.DataDir, cfg.AdvertisePeer, cfg.Join = t.TempDir(), moved.Addr().String(), join }
+			s, want := c.startNode(2, moved), "conch members replace n3 "+moved.Addr().String()
+			eventually(t, "the advice "+want, func() bool {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				return strings.Contains(fmt.Sprint(s.CheckReady(ctx)), want)
+			})
+			c.killNode(2)
+		}
 	})
 }

@@ -25,6 +25,8 @@ type GroupConfig struct {
 	BootstrapWithout []NodeID
 	// Listed holds the nodes named in the configuration, even if this node has joined an existing group.
 	Listed []Member
+	// Advertised is this node's peer address, for the advice to an operator. The default is the node's address in Initial.
+	Advertised string
 	// Incarnation is the incarnation number of the replica in [Incarnations]. It is nonzero for a managed group, which is a group whose
 	// placement another group decides. The members of a managed group have replica IDs (see [ReplicaID]). A managed group starts
 	// with Initial without probing, and its failure does not stop the node.

@@ -21,7 +21,7 @@ func newHealthCollector(report func() *health.Report) *healthCollector {
 		failureTolerance: prometheus.NewDesc("conch_cell_failure_tolerance",
 			"Voters that the cell can still lose; -1 if it cannot commit.", []string{"cell"}, nil),
 		problems: prometheus.NewDesc("conch_health_problems",
-			"Problems that make conch status --check fail, by kind: cell, vote, frontend, link or zone.", []string{"kind"}, nil),
+			"Problems that make conch status --check fail, by kind: cell, vote, frontend, link, zone or auth.", []string{"kind"}, nil),
 	}
 }
 
