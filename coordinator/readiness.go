@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -89,9 +90,15 @@ func (s *Server) checkAdded() error {
 	if !s.cfg.Join || s.host.Joined() || len(s.defaultCell.loop.Group.Status().Members) > 0 {
 		return nil
 	}
+	address := s.cfg.AdvertisePeer
+	host, port, _ := net.SplitHostPort(address)
+	if tcp, ok := s.cfg.PeerListener.Addr().(*net.TCPAddr); ok && tcp.IP.IsUnspecified() && net.ParseIP(host).IsLoopback() {
+		host, _, _ = net.SplitHostPort(s.cfg.AdvertiseClient) // the only address that says where other machines find this node
+		address = net.JoinHostPort(host, port)
+	}
 	return fmt.Errorf("starting: this node waits to be added: on a member's machine, run %s; if it replaces a lost node of that name, run %s",
-		shellcmd.Format("conch members add %s %s", s.cfg.Name, s.cfg.AdvertisePeer),
-		shellcmd.Format("conch members replace %s %s", s.cfg.Name, s.cfg.AdvertisePeer))
+		shellcmd.Format("conch members add %s %s", s.cfg.Name, address),
+		shellcmd.Format("conch members replace %s %s", s.cfg.Name, address))
 }
 
 // checkCellReady returns nil if this node serves a cell, and has caught up with the cell's leader. It does not need the default cell.
