@@ -145,7 +145,7 @@ func (s *System) StartAt(ctx context.Context, dir string, placements []system.Pl
 		p, err := process.Start(process.Spec{
 			Name: "conch " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"), Enter: at.Enter,
 			Args: append([]string{
-				"serve", "--name", name, "--data-dir", c.dirs[i], "--log-level", "warn",
+				"serve", "--name", name, "--data-dir", c.dirs[i], "--log-level", "warn", "--insecure",
 				"--listen-client", at.ListenClient, "--advertise-client", at.Client,
 				"--listen-peer", at.ListenPeer, "--initial-cluster", strings.Join(members, ","),
 			}, strings.Fields(s.Flags)...),

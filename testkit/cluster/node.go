@@ -79,7 +79,11 @@ func (n *Node) Start() error {
 	}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = stderr
-	cmd.Env = slices.Concat(os.Environ(), []string{raceOptions(os.Getenv("GORACE"))}, n.Env)
+	env := []string{raceOptions(os.Getenv("GORACE"))}
+	if !strings.HasPrefix(n.Endpoint, "127.") || !strings.HasPrefix(n.Peer, "127.") {
+		env = append(env, "CONCH_INSECURE=true") // the node listens in a private network of the test
+	}
+	cmd.Env = slices.Concat(os.Environ(), env, n.Env)
 	cmd.SysProcAttr = ProcessAttributes()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
