@@ -79,7 +79,7 @@ func TestAdministratorOfPathListsOnlyPermissionsUnderThatPath(t *testing.T) {
 			}
 		}
 	}
-	builtIn := []string{"admin", "client", "operator", "reader"}
+	builtIn := []string{"admin", "client", "monitor", "on-call", "operator", "reader"}
 	for items, want := range map[api.RightsItems][]string{
 		api.RightsItems_RIGHTS_ROLES:       append(builtIn, "deploys", "runs"),
 		api.RightsItems_RIGHTS_GRANTS:      {"jobs/:reader", "jobs/a:reader"},

@@ -12,15 +12,15 @@ import (
 
 // Package e2e tests the commands for cells against real nodes.
 
-func TestAuthEnableListsOtherCellsWithoutEnforcedAuth(t *testing.T) {
+func TestAuthEnableFailsAndNamesCellsThatStayOpen(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
 			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON},
 			{Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
 		}})
-		const want = "is not enforced in: billing, orders; enable it for each cell, for example: conch --cell billing auth enable --out billing.token\n"
-		if got := execute(c, "auth", "enable"); got.code != 0 || !strings.Contains(got.err, want) {
-			t.Errorf("auth enable: got %v, want exit code 0 and %q in stderr", got, want)
+		const want = "these cells stay open: billing, orders;"
+		if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, want) {
+			t.Errorf("auth enable: got %v, want exit code 1 and %q in stderr", got, want)
 		}
 	})
 }

@@ -17,8 +17,9 @@ import (
 func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 	dir := t.TempDir()
 	settings := filepath.Join(dir, "conch.toml")
-	text := fmt.Sprintf("data-dir = %q\nlisten-client = \"127.0.0.1:%d\"\nlisten-peer = \"127.0.0.1:%d\"\nadmin-by-socket = true\n",
-		filepath.Join(dir, "data"), freePort(t), freePort(t))
+	endpoint := fmt.Sprint("127.0.0.1:", freePort(t))
+	text := fmt.Sprintf("data-dir = %q\nlisten-client = %q\nlisten-peer = \"127.0.0.1:%d\"\nadmin-by-socket = true\n",
+		filepath.Join(dir, "data"), endpoint, freePort(t))
 	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -59,12 +60,24 @@ func TestCommandsFindLocalNodeThroughConfigFile(t *testing.T) {
 	if status := must("status"); !strings.Contains(status, "led by n1") {
 		t.Errorf("conch status printed %q, want \"led by n1\" in it", status)
 	}
+	must("cells", "create", "billing")
+	must("--cell", "billing", "kv", "put", "card", "4111")
 	first, second := filepath.Join(dir, "first"), filepath.Join(dir, "second")
 	if got := runToExit(t, here("auth", "enable", "--out", first)); got.code != 0 || !strings.Contains(got.err, "--listen-metrics") {
 		t.Fatalf("conch auth enable: got %v, want exit code 0 and %q in stderr", got, "--listen-metrics")
 	}
 	if who := must("auth", "whoami", "--credential-file", first); !strings.Contains(who, "admin, ") {
 		t.Errorf("conch auth whoami printed %q, want the identity admin", who)
+	}
+	readCard := []string{"--endpoints", endpoint, "--cell", "billing", "kv", "get", "card"}
+	if got := runToExit(t, here(readCard...)); got.code != 1 || !strings.Contains(got.err, "anonymous may not") {
+		t.Errorf("reading another cell without a credential: got %v, want a denial for anonymous", got)
+	}
+	must(append(readCard, "--credential-file", first)...)
+	lasting := filepath.Join(dir, "lasting")
+	must("auth", "credential", "create", "cron", "--out", lasting) // the client of the socket needs no credential
+	if who := must("auth", "whoami", "--credential-file", lasting); strings.Contains(who, "expires") {
+		t.Errorf("conch auth whoami printed %q, want a token that does not expire", who)
 	}
 	stop()
 	must("auth", "reset", "--out", second)
