@@ -161,18 +161,47 @@
 
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
-const node_util = require('node:util');
-const node_fs = require('node:fs');
-const node_os = require('node:os');
-const node_perf_hooks = require('node:perf_hooks');
-const promises = require('node:timers/promises');
-const node_worker_threads = require('node:worker_threads');
-const node_dns = require('node:dns');
-const http = require('node:http');
-const net = require('node:net');
+const util = require('node:util');
+const fs = require('node:fs');
+const path = require('node:path');
+const crypto = require('node:crypto');
 const tls = require('node:tls');
-const node_crypto = require('node:crypto');
-const node_path = require('node:path');
+const net = require('node:net');
+const os = require('node:os');
+const perfHooks = require('node:perf_hooks');
+const dns = require('node:dns');
+const timers = require('node:timers');
+const node_vm = require('node:vm');
+const node_worker_threads = require('node:worker_threads');
+const promises = require('node:timers/promises');
+
+function _interopNamespaceDefault(e) {
+  const n = Object.create(null, { [Symbol.toStringTag]: { value: 'Module' } });
+  if (e) {
+    for (const k in e) {
+      if (k !== 'default') {
+        const d = Object.getOwnPropertyDescriptor(e, k);
+        Object.defineProperty(n, k, d.get ? d : {
+          enumerable: true,
+          get: () => e[k]
+        });
+      }
+    }
+  }
+  n.default = e;
+  return Object.freeze(n);
+}
+
+const util__namespace = /*#__PURE__*/_interopNamespaceDefault(util);
+const fs__namespace = /*#__PURE__*/_interopNamespaceDefault(fs);
+const path__namespace = /*#__PURE__*/_interopNamespaceDefault(path);
+const crypto__namespace = /*#__PURE__*/_interopNamespaceDefault(crypto);
+const tls__namespace = /*#__PURE__*/_interopNamespaceDefault(tls);
+const net__namespace = /*#__PURE__*/_interopNamespaceDefault(net);
+const os__namespace = /*#__PURE__*/_interopNamespaceDefault(os);
+const perfHooks__namespace = /*#__PURE__*/_interopNamespaceDefault(perfHooks);
+const dns__namespace = /*#__PURE__*/_interopNamespaceDefault(dns);
+const timers__namespace = /*#__PURE__*/_interopNamespaceDefault(timers);
 
 // The errors of the client, and which of them permit a retry.
 
@@ -206,17 +235,8 @@ for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Ob
 /** @param {unknown} error @param {...string} codes */
 const hasCode = (error, ...codes) => error instanceof ConchError && codes.includes(error.code);
 
-/** @param {unknown} error @param {string} prefix */
-const hasCodePrefix = (error, prefix) => error instanceof ConchError && error.code.startsWith(prefix);
-
-/** Reports whether the same request may succeed later, or at another node. @param {unknown} error */
-const isRetryable = (error) => hasCode(error, "UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE");
-
-/** Is isRetryable for sessions and watches, which outlive the renewal of an access token. @param {unknown} error */
-const isTransient = (error) => isRetryable(error) || hasCode(error, "UNAUTHENTICATED");
-
-/** @param {unknown} error */
-const isOverloaded = (error) => hasCode(error, "OVERLOADED");
+/** The codes after which the same request may succeed later, or at another node. */
+const retryableCodes = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
 
 /** @param {any} error @returns {string} */
 const messageOf = (error) => error?.message || error?.code || String(error);
@@ -226,21 +246,6 @@ const invalid = (name, problem) => new ConchError("INVALID_ARGUMENT", `${name}: 
 
 /** Reports a problem that the caller's result or error does not show. @param {string} message @param {string} [code] */
 const warn = (message, code) => process.emitWarning(message, { type: "ConchWarning", code });
-
-/**
- * Says why each endpoint has failed. Endpoints with the same reason share one entry.
- * @param {Map<string, Error>} errors By endpoint. Each message starts with its endpoint.
- */
-function describeSilence(errors) {
-  /** @type {Map<string, string[]>} */
-  const byReason = new Map();
-  for (const [endpoint, { message }] of errors) {
-    const reason = message.slice(endpoint.length).replace(/ \(\w+\)$/, "").replace(` ${endpoint}`, "");
-    byReason.set(reason, [...(byReason.get(reason) ?? []), endpoint]);
-  }
-  const entries = [...byReason].map(([reason, nodes]) => nodes.join(", ") + (nodes.length > 1 ? reason.replace(/^ does/, " do") : reason));
-  return `${entries.join("; ")}; the nodes are named in CONCH_ENDPOINTS`;
-}
 
 // Checks of the arguments of public functions. A misplaced argument must throw, because ignoring it could leave a lock held.
 
@@ -263,7 +268,7 @@ function checkString(what, value) {
 /** Checks a function that is to run under a lock. @param {string} name @param {string} role @param {unknown} work */
 function checkWork(name, role, work) {
   if (typeof work !== "function") throw new TypeError(`${name}: the ${role} is ${typeName(work)}, not a function`);
-  if (node_util.types.isGeneratorFunction(work)) {
+  if (util.types.isGeneratorFunction(work)) {
     throw new TypeError(`${name}: the ${role} is a generator function, so calling it runs nothing: pass an ordinary or async function`);
   }
 }
@@ -276,7 +281,7 @@ function convert(value, type) {
   const isText = typeof value === "string";
   if (type === "boolean") return isText && /^\s*(false|f|no|n|off|0)\s*$/i.test(value) ? value : Boolean(value);
   if (type === "number" && isText && value.trim() && !Number.isNaN(Number(value))) return Number(value);
-  if (type === "string") return value instanceof URL || node_util.types.isDate(value) ? value.toJSON() : value;
+  if (type === "string") return value instanceof URL || util.types.isDate(value) ? value.toJSON() : value;
   return value === false || value === "" ? undefined : value; // from condition && value, or from an empty variable
 }
 
@@ -333,893 +338,6 @@ function splitArguments(name, rest) {
   const work = given.length === 2 ? second : first;
   checkWork(name, "last argument", work);
   return { options: given.length === 2 ? first : undefined, work: /** @type {() => unknown} */ (work) };
-}
-
-// The clock, pauses, and cancellation.
-
-
-const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
-const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
-
-const fineUptimeStepMs = 10;
-const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
-const maxReadingAgeMs = 100;
-const wallClockNoiseMs = 2;
-
-/** Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between. */
-function readClocks() {
-  const beforeMs = node_perf_hooks.performance.now();
-  const uptimeMs = node_os.uptime() * 1000;
-  const wallMs = Date.now();
-  return { beforeMs, uptimeMs, wallMs, afterMs: node_perf_hooks.performance.now() };
-}
-
-/**
- * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
- * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
- */
-class SuspendAwareClock {
-  #last = readClocks();
-  #baseline = this.#last; // the first reading after the last suspension
-  #offsetMs = this.#last.uptimeMs - this.#last.afterMs;
-  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
-
-  now() {
-    const monotonicMs = node_perf_hooks.performance.now();
-    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
-    const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks());
-    return monotonicMs + this.#offsetMs;
-  }
-
-  /** @param {ReturnType<typeof readClocks>} reading */
-  #countSuspension(reading) {
-    const baseline = this.#baseline;
-    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
-    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
-    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
-    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
-    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
-    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
-    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
-    this.#last = reading;
-    if (minMs <= 0 && !mayBeHidden) return;
-    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
-    this.#baseline = reading;
-  }
-}
-
-const clock = process.platform === "linux" ? new SuspendAwareClock() : node_perf_hooks.performance;
-
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-const now = () => clock.now();
-
-/** Returns a random time between half of the given time and all of it. @param {number} ms */
-const jitter = (ms) => (ms * (1 + Math.random())) / 2;
-
-/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
-const subscriptions = new WeakMap();
-
-/**
- * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
- * because Node warns of more than ten.
- * @param {AbortSignal | undefined} signal @param {() => void} callback
- */
-function onAbort(signal, callback) {
-  if (signal?.aborted) callback();
-  if (!signal || signal.aborted) return () => {};
-  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
-  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
-  subscriptions.set(signal, { callbacks, listener });
-  if (!callbacks.size) signal.addEventListener("abort", listener);
-  callbacks.add(callback);
-  return () => {
-    callbacks.delete(callback);
-    if (!callbacks.size) signal.removeEventListener("abort", listener);
-  };
-}
-
-/**
- * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
- * @param {AbortSignal} first @param {AbortSignal | undefined} second
- * @returns {{ signal: AbortSignal, unlink: () => void }}
- */
-function linkSignals(first, second) {
-  if (!second) return { signal: first, unlink: () => {} };
-  const linked = new AbortController();
-  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
-  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
-}
-
-/**
- * Waits for a time, or throws the reason of the signal.
- * @param {number} ms @param {AbortSignal} [signal]
- * @param {boolean} [background] The pause does not keep the process alive.
- */
-async function pause(ms, signal, background) {
-  if (!signal) return promises.setTimeout(ms, undefined, { ref: !background });
-  const stop = new AbortController();
-  const unsubscribe = onAbort(signal, () => stop.abort());
-  try {
-    await promises.setTimeout(ms, undefined, { signal: stop.signal, ref: !background });
-  } catch {
-    signal.throwIfAborted();
-  } finally {
-    unsubscribe();
-  }
-}
-
-/**
- * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
- * waits for the loss of its lock.
- * @template T @param {T} promise
- */
-async function keepingProcessAlive(promise) {
-  const timer = setInterval(() => {}, maxTimerMs);
-  try {
-    return await promise;
-  } finally {
-    clearInterval(timer);
-  }
-}
-
-/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
-function nextTurn() {
-  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
-}
-
-// Limits on how many callers do something at the same time.
-
-
-/** Admits perKey callers for each key, and more while fewer than total are inside. The others wait in order, urgent ones first. */
-class Gate {
-  /** How many callers wait. */
-  waiting = 0;
-  #perKey;
-  #total;
-  #inside = 0;
-  /** @type {Map<string, { inside: number, urgent: Set<() => void>, queue: Set<() => void> }>} */
-  #keys = new Map();
-
-  /** @param {number} perKey @param {number} [total] */
-  constructor(perKey, total = 0) {
-    this.#perKey = perKey;
-    this.#total = total;
-  }
-
-  /** Reports whether a caller would have to wait. */
-  full(key = "") {
-    const state = this.#keys.get(key);
-    return !!state && (state.urgent.size + state.queue.size > 0 || (state.inside >= this.#perKey && this.#inside >= this.#total));
-  }
-
-  /** Admits the caller if it need not wait. A caller that was admitted must call leave. */
-  tryEnter(key = "") {
-    if (this.full(key)) return false;
-    const state = this.#keys.get(key) ?? { inside: 0, urgent: new Set(), queue: new Set() };
-    this.#keys.set(key, state);
-    state.inside++;
-    this.#inside++;
-    return true;
-  }
-
-  /**
-   * Reports whether the caller was admitted before the timeout.
-   * @param {string} key @param {AbortSignal} [signal] @param {number} [timeoutMs] @param {boolean} [urgent]
-   * @returns {Promise<boolean>}
-   */
-  async enter(key, signal, timeoutMs = Infinity, urgent = false) {
-    signal?.throwIfAborted();
-    const queue = this.tryEnter(key) ? undefined : this.#keys.get(key)?.[urgent ? "urgent" : "queue"];
-    if (!queue) return true;
-    return new Promise((resolve, reject) => {
-      const end = (/** @type {() => void} */ settle) => {
-        queue.delete(admit);
-        this.waiting--;
-        clearTimeout(timer);
-        unsubscribe();
-        settle();
-      };
-      const admit = () => end(() => resolve(true));
-      const timer = timeoutMs <= maxTimerMs ? setTimeout(end, timeoutMs, () => resolve(false)) : undefined;
-      const unsubscribe = onAbort(signal, () => end(() => reject(signal?.reason)));
-      queue.add(admit);
-      this.waiting++;
-    });
-  }
-
-  leave(key = "") {
-    const state = this.#keys.get(key);
-    if (!state) return;
-    const [admit] = state.urgent.size ? state.urgent : state.queue;
-    if (admit) return admit();
-    this.#inside--;
-    state.inside--;
-    if (!state.inside) this.#keys.delete(key);
-  }
-
-  /**
-   * Returns the result of work, which runs once it is admitted.
-   * @template T @param {() => Promise<T>} work @param {AbortSignal} [signal]
-   */
-  async run(work, signal) {
-    await this.enter("", signal);
-    try {
-      return await work();
-    } finally {
-      this.leave();
-    }
-  }
-}
-
-// How many connections a client uses. Each request in progress takes one, and requests beyond these limits wait in the client.
-
-
-/** Returns the process's limit of open files. Node raises it to the hard limit, which is small only on Linux. */
-function readFileLimit() {
-  try {
-    return Number(/^Max open files +(\d+)/m.exec(node_fs.readFileSync("/proc/self/limits", "utf8"))?.[1] ?? Infinity);
-  } catch {
-    return Infinity;
-  }
-}
-
-const fileLimit = readFileLimit();
-
-/** Returns a limit, lowered to a share of the file descriptors. @param {number} limit @param {number} share */
-const withinFileLimit = (limit, share) => Math.max(1, Math.min(limit, Math.floor(fileLimit * share)));
-
-/** The limit for requests that a node answers at once; also for releases, background closes and idle connections. */
-const maxRequests = withinFileLimit(32, 1 / 16);
-/** The limit for the long polls of waiters; also for the long polls of holders and watches. */
-const maxPolls = withinFileLimit(256, 1 / 4);
-const maxWaiters = Math.ceil((maxPolls * 3) / 4); // in the cluster's queues; further waiters queue in the client ...
-const minWaiters = 4; // ... if this many of the client's waiters for the same lock are ahead of them
-
-const processPolls = new Gate(withinFileLimit(Infinity, 1 / 4)); // the optional polls of all clients
-
-/** Reports whether a new descriptor would be in the lower half of the allowed range. The system hands out the lowest free number. */
-function hasSpareDescriptors() {
-  if (fileLimit === Infinity) return true;
-  try {
-    const descriptor = node_fs.openSync("/proc/self/limits", "r");
-    node_fs.closeSync(descriptor);
-    return descriptor < fileLimit / 2;
-  } catch {
-    return false;
-  }
-}
-
-/** The limits of one client. */
-class Limits {
-  requests = new Gate(maxRequests);
-  /** Releases have a limit of their own, so that none waits behind new requests. */
-  releases = new Gate(maxRequests);
-  /** Long polls of waiters. */
-  waiters = new Gate(maxPolls);
-  /** Places in the cluster's queues, by lock. */
-  admission = new Gate(minWaiters, maxWaiters);
-  #optionalPolls = new Gate(maxPolls);
-
-  /**
-   * Reports whether a holder or a watch may start a long poll, after which it must call endOptionalPoll. Without a poll, its
-   * periodic checks report a change later.
-   */
-  tryStartOptionalPoll() {
-    if (this.#optionalPolls.full() || processPolls.full() || !hasSpareDescriptors()) return false;
-    this.#optionalPolls.tryEnter();
-    processPolls.tryEnter();
-    return true;
-  }
-
-  endOptionalPoll() {
-    this.#optionalPolls.leave();
-    processPolls.leave();
-  }
-}
-
-// What all clients of the process know about the nodes: their IP addresses, and when they last failed.
-// Each address of a name counts as a node.
-
-
-/** @type {Map<string, number>} */
-const endpointFailures = new Map(); // when the last request to an endpoint failed
-/** @type {Map<string, number>} */
-const disruptions = new Map(); // when the connections to an endpoint last came into doubt; this outlasts the endpoint's recovery
-/** @type {Map<string, number>} */
-const addressFailures = new Map(); // when the last request to an IP address and port failed
-/** @type {Map<string, import("node:dns").LookupAddress[]>} */
-const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
-
-/** @type {Map<string, Promise<Error | null>>} */
-const lookups = new Map(); // in progress, by name
-
-/**
- * Looks a name up, and returns the error or null. Callers share one lookup of each name, because Node runs only two lookups at a
- * time: repeated lookups of one name that hangs would block those of all other names.
- * @param {string} host
- */
-function refreshAddresses(host) {
-  /** @type {Promise<Error | null>} */
-  const running =
-    lookups.get(host) ??
-    new Promise((resolve) => {
-      node_dns.lookup(host, { all: true }, (error, found) => {
-        if (!error) hostAddresses.set(host, found);
-        resolve(error);
-      });
-    }).finally(() => lookups.delete(host));
-  lookups.set(host, running);
-  return running;
-}
-
-/** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
-function addressesOf({ host, port }) {
-  const failedAt = (/** @type {{ address: string }} */ { address }) => addressFailures.get(`${address} ${port}`) ?? -1;
-  return [...(hostAddresses.get(host) ?? [])].sort((a, b) => failedAt(a) - failedAt(b));
-}
-
-/**
- * Returns a replacement for dns.lookup that prefers the addresses that have not failed.
- * @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [only] Replaces the endpoint's addresses.
- */
-function lookupFor(endpoint, only) {
-  return (/** @type {string} */ host, /** @type {any} */ options, /** @type {(...result: any[]) => void} */ done) => {
-    const report = (/** @type {Error | null} */ error) => {
-      const found = only ? [only] : addressesOf(endpoint);
-      if (error || options.all) return done(error, found);
-      const first = found.find(({ family }) => family === options.family) ?? found[0];
-      done(null, first.address, first.family);
-    };
-    if (hostAddresses.has(host)) process.nextTick(report, null);
-    else refreshAddresses(host).then(report, report);
-  };
-}
-
-/** Returns when a request to an endpoint last failed, or -1. @param {Endpoint} endpoint */
-const lastFailure = (endpoint) => endpointFailures.get(endpoint.text) ?? -1;
-
-/** Returns the time before which a long poll at an endpoint may be on a dead connection, or -1. @param {Endpoint} endpoint */
-const lastDisruption = (endpoint) => disruptions.get(endpoint.text) ?? -1;
-
-/** @param {Endpoint} endpoint */
-function markDisrupted(endpoint) {
-  disruptions.set(endpoint.text, now());
-}
-
-/** Makes new connections prefer the other addresses of an endpoint. @param {Endpoint} endpoint @param {string} [address] */
-function avoidAddress(endpoint, address = addressesOf(endpoint)[0]?.address) {
-  if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
-}
-
-/** Sends the next requests to another node. @param {Endpoint} endpoint @param {string} [address] The address that failed, if known. */
-function markFailed(endpoint, address) {
-  avoidAddress(endpoint, address);
-  endpointFailures.set(endpoint.text, now());
-  markDisrupted(endpoint);
-  if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
-}
-
-/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint @param {string} [address] */
-function markServing(endpoint, address) {
-  if (address) addressFailures.delete(`${address} ${endpoint.port}`);
-  endpointFailures.delete(endpoint.text);
-}
-
-/** The way to one node. */
-class Route {
-  /** The request waits for a connection search. */
-  searches = false;
-  /** The standby connection, if the request takes it. @type {Connection | undefined} */
-  standby;
-
-  /** @param {Endpoint} endpoint @param {import("node:dns").LookupAddress} [pinned] One of several addresses of its name. */
-  constructor(endpoint, pinned) {
-    this.endpoint = endpoint;
-    this.pinned = pinned;
-    /** Is equal for routes to the same node. */
-    this.key = `${endpoint.text} ${pinned?.address}`;
-  }
-}
-
-// The connections that all clients of the process share, and how they are opened without adding load to a slow node.
-
-
-const connectTimeoutMs = 5_000; // for which other requests wait for a connection attempt, and it outlives its own request
-const tcpKeepAliveMs = 1_000;
-
-/** @type {WeakMap<object, Map<string, Buffer>>} */
-const tlsSessions = new WeakMap(); // by TLS settings and endpoint; a resumed session saves the node a signature
-
-/** A socket, with what it leads to. */
-class Connection {
-  startedAt = now();
-  /** The pool in which the connection is idle. @type {Pool | undefined} */
-  pool;
-  /** The connection has been idle, so its node may have closed it. */
-  reused = false;
-
-  /**
-   * Starts to connect.
-   * @param {Endpoint} endpoint @param {tls.ConnectionOptions | undefined} secure @param {import("node:dns").LookupAddress} [pinned]
-   * @param {boolean} [standby] Makes the node give the handshake the lowest priority.
-   */
-  constructor(endpoint, secure, pinned, standby) {
-    const { host, text } = endpoint;
-    const target = { host, port: Number(endpoint.port), lookup: lookupFor(endpoint, pinned) };
-    this.endpoint = endpoint;
-    this.secure = secure;
-    /** @type {net.Socket} */
-    let socket;
-    if (secure) {
-      const sessions = tlsSessions.get(secure) ?? new Map();
-      tlsSessions.set(secure, sessions);
-      const protocols = standby ? { ALPNProtocols: ["http/1.1", "conch-standby"] } : {};
-      socket = tls.connect({ servername: net.isIP(host) ? "" : host, session: sessions.get(text), ...secure, ...target, ...protocols });
-      socket.on("session", (session) => sessions.set(text, session)).on("error", () => sessions.delete(text));
-    } else {
-      socket = net.connect(target);
-    }
-    this.socket = socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs);
-    /** Resolves when the attempt ends, with the error if it has failed. @type {Promise<Error | undefined>} */
-    this.opened = new Promise((resolve) => {
-      socket.once(secure ? "secureConnect" : "connect", () => resolve(undefined)).on("error", resolve);
-      socket.once("close", () => {
-        this.pool?.remove(this);
-        resolve(new Error("the connection was closed"));
-      });
-    });
-  }
-}
-
-/** Connections that wait for their next request. They do not keep the process alive, and the newest one is used first. */
-class Pool {
-  /** @type {Map<string, Connection[]>} */
-  #idle = new Map(); // by endpoint
-
-  /**
-   * Returns the connection that a request would take. No request gets a connection with the certificate of another client.
-   * @param {Endpoint} endpoint @param {object | undefined} secure @param {import("node:dns").LookupAddress} [pinned]
-   */
-  find(endpoint, secure, pinned) {
-    const fits = (/** @type {Connection} */ { socket, secure: used }) =>
-      used === secure && socket.writable && (!pinned || socket.remoteAddress === pinned.address);
-    return this.#idle.get(endpoint.text)?.find(fits);
-  }
-
-  /** @param {Connection} connection */
-  put(connection) {
-    const idle = this.#idle.get(connection.endpoint.text) ?? [];
-    if (idle.filter(({ secure }) => secure === connection.secure).length >= maxRequests) return void connection.socket.destroy();
-    this.#idle.set(connection.endpoint.text, [connection, ...idle]);
-    connection.pool = this;
-    connection.reused = true;
-    connection.socket.unref();
-  }
-
-  /** @param {Connection} connection */
-  remove(connection) {
-    const { text } = connection.endpoint;
-    const others = this.#idle.get(text)?.filter((other) => other !== connection);
-    if (others?.length) this.#idle.set(text, others);
-    else this.#idle.delete(text);
-    connection.pool = undefined;
-  }
-
-  /** @param {Endpoint} endpoint */
-  close(endpoint) {
-    for (const { socket } of this.#idle.get(endpoint.text) ?? []) socket.destroy();
-  }
-}
-
-const requestPool = new Pool();
-// Long polls for changes have connections of their own. A poll may end by closing its connection, so taking one from
-// requestPool would make the next request, such as the release, connect again.
-const pollPool = new Pool();
-
-/** @param {Endpoint} endpoint */
-function closeIdleConnections(endpoint) {
-  requestPool.close(endpoint);
-  pollPool.close(endpoint);
-}
-
-/** @type {Map<string, Promise<number>>} */
-const attempts = new Map(); // in progress, by endpoint, address and TLS settings; the result is that of shareAttempt
-
-/**
- * Makes other requests wait for an attempt. Returns how long the attempt took, or Infinity if it has failed or timed out.
- * @param {string} key @param {Connection} connection
- */
-function shareAttempt(key, { opened, startedAt }) {
-  /** @type {Promise<number>} */
-  const attempt = new Promise((resolve) => {
-    const end = (/** @type {unknown} */ failed) => {
-      clearTimeout(timer);
-      if (attempts.get(key) === attempt) attempts.delete(key);
-      resolve(failed ? Infinity : now() - startedAt);
-    };
-    const timer = setTimeout(end, connectTimeoutMs, true).unref();
-    opened.then(end);
-  });
-  attempts.set(key, attempt);
-  return attempt;
-}
-
-/**
- * Returns a connection for a request that has found none idle. Each address has one attempt at a time, and a handshake that
- * outlives its request goes to the pool.
- * @param {Endpoint} endpoint @param {tls.ConnectionOptions & { contextID?: number } | undefined} secure
- * @param {object} options
- * @param {Pool} options.pool
- * @param {Promise<never>} options.abandoned Rejects when the request ends.
- * @param {number} options.quickMs Concurrent requests need a connection each. After an attempt this quick, its waiters all connect.
- * @param {import("node:dns").LookupAddress} [options.pinned]
- * @param {boolean} [options.extra] The attempt runs beside any other, and ends with its request.
- * @param {boolean} [options.standby]
- * @param {boolean} [options.background]
- */
-async function connect(endpoint, secure, { pool, abandoned, quickMs, pinned, extra, standby, background }) {
-  const keyOf = () => `${endpoint.text} ${(pinned ?? addressesOf(endpoint)[0])?.address} ${secure?.contextID}`;
-  while (!extra && attempts.has(keyOf())) {
-    const tookMs = await Promise.race([attempts.get(keyOf()) ?? Infinity, abandoned]);
-    const idle = pool.find(endpoint, secure, pinned);
-    if (idle) {
-      pool.remove(idle);
-      return idle;
-    }
-    if (tookMs < quickMs) break;
-  }
-  const connection = new Connection(endpoint, secure, pinned, standby);
-  const { socket, opened } = connection;
-  if (background) socket.unref();
-  const attempt = extra ? undefined : shareAttempt(keyOf(), connection);
-  let orphaned = false;
-  attempt?.then((tookMs) => orphaned && (tookMs < Infinity ? pool.put(connection) : socket.destroy())); // before any waiter looks
-  try {
-    const error = await Promise.race([opened, abandoned]);
-    if (error) throw error;
-    return connection;
-  } catch (error) {
-    // Before the TCP connection is established, the node has spent nothing, and the attempt would keep the process alive.
-    orphaned = Boolean(attempt) && !socket.connecting && now() - connection.startedAt < connectTimeoutMs;
-    if (orphaned) socket.unref();
-    else socket.destroy();
-    throw error;
-  }
-}
-
-// One HTTP request and its response.
-
-
-/**
- * Returns Node's own class of requests. Libraries such as nock, msw and global-agent wrap http.request, and replace http.ClientRequest
- * with a proxy or a subclass. They add an agent, which would open a plain connection in place of the client's TLS connection.
- * @param {object} prototype @returns {typeof http.ClientRequest}
- */
-function nativeRequestClass(prototype) {
-  const parent = Object.getPrototypeOf(prototype);
-  return parent instanceof http.OutgoingMessage ? nativeRequestClass(parent) : /** @type {any} */ (prototype).constructor;
-}
-
-const NativeRequest = nativeRequestClass(http.ClientRequest.prototype);
-
-/** The client has ended a request without a response. */
-class Abandoned extends Error {}
-
-/** Sends requests, one at a time, and lets others see and end the request in progress. */
-class Exchange {
-  /** The node of a long poll. @type {Endpoint | undefined} */
-  polled;
-  /** When the long poll was sent. */
-  polledAt = 0;
-  /** The IP address that the request went to. @type {string | undefined} */
-  address;
-  /** The only address that a new connection may go to. @type {import("node:dns").LookupAddress | undefined} */
-  pinned;
-  /** The connection that the next request takes in place of an idle or a new one. @type {Connection | undefined} */
-  reserved;
-  /** Replaces the shared pools, and marks a new connection as a standby. @type {Pool | undefined} */
-  standbyPool;
-  /** A new connection does not wait for another attempt at the same address. */
-  extra = false;
-  /** The connection of the last request, if the request got one. @type {Connection | undefined} */
-  connection;
-  /** Is called when a request has a connection, so that a node may receive it. @type {(() => void) | undefined} */
-  onSend;
-  /** @type {((reason: Abandoned) => void) | undefined} */
-  #abort; // ends the request in progress
-  /** @type {Abandoned | undefined} */
-  #abandoned;
-  #text = ""; // of the response so far
-
-  /** @param {AbortSignal} [signal] @param {boolean} [background] The request does not keep the process alive. */
-  constructor(signal, background) {
-    this.signal = signal;
-    this.background = background;
-  }
-
-  /** Ends the request in progress, if any. */
-  abandon(why = "it was given up") {
-    if (!this.#abort) return;
-    this.#abandoned ??= new Abandoned(why);
-    this.#abort(this.#abandoned);
-  }
-
-  /**
-   * Returns the response. Without a response, it throws UNKNOWN_OUTCOME with the network error as its cause.
-   * @param {Endpoint} endpoint
-   * @param {object} message
-   * @param {string} message.path
-   * @param {string} [message.body] Without a body, the request is a GET.
-   * @param {string} [message.token]
-   * @param {object} [message.tls]
-   * @param {boolean} message.repeatable
-   * @param {number} message.quickMs Up to this duration, a connection attempt shows that the node is not slow.
-   * @param {boolean} [message.hostAsAddress] The Host header has the IP address in place of the endpoint's name.
-   * @param {number} timeoutMs For how long the node may be silent.
-   */
-  async send(endpoint, message, timeoutMs) {
-    for (;;) {
-      const unsubscribe = onAbort(this.signal, () => this.abandon());
-      try {
-        return await this.#roundTrip(endpoint, message, timeoutMs);
-      } catch (/** @type {any} */ error) {
-        this.signal?.throwIfAborted();
-        const closedWhileIdle = !this.#abandoned && this.connection?.reused && error.code === "ECONNRESET" && !this.#text;
-        if (closedWhileIdle && message.repeatable) continue;
-        const cause = this.#abandoned ?? error;
-        const mayNeedTls = cause.code === "ECONNRESET" && !message.tls && !closedWhileIdle && !this.#text;
-        const reason = mayNeedTls ? "connection closed: if the cluster uses TLS, set CONCH_CACERT" : messageOf(cause);
-        throw Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${reason}`), { cause });
-      } finally {
-        unsubscribe();
-        this.#abort = undefined;
-        this.#abandoned = undefined;
-        this.#text = "";
-      }
-    }
-  }
-
-  /**
-   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {number} timeoutMs
-   * @returns {Promise<{ status: number, text: string }>}
-   */
-  async #roundTrip(endpoint, message, timeoutMs) {
-    let running = true;
-    // After a blocked event loop, timers run before sockets are read. setImmediate lets a response that has arrived come first.
-    const timeOut = () => running && this.abandon(`no answer within ${Math.round(timeoutMs)} ms`);
-    const timer = setTimeout(() => setImmediate(timeOut), timeoutMs);
-    if (this.background) timer.unref();
-    const pool = this.standbyPool ?? (!message.body && this.polled ? pollPool : requestPool);
-    this.address = (this.pinned ?? addressesOf(endpoint)[0])?.address;
-    this.connection = this.reserved?.socket.writable ? this.reserved : pool.find(endpoint, message.tls, this.pinned);
-    this.reserved = undefined;
-    this.connection?.pool?.remove(this.connection);
-    try {
-      this.connection ??= await this.#connect(endpoint, message, pool);
-      if (this.#abandoned) {
-        pool.put(this.connection);
-        throw this.#abandoned;
-      }
-      this.onSend?.();
-      const request = this.#open(this.connection, message, pool);
-      return await new Promise((resolve, reject) => {
-        request.on("error", reject);
-        request.on("response", (response) => {
-          response.setEncoding("utf8");
-          response.on("data", (part) => {
-            if (!running) return;
-            this.#text += part;
-            timer.refresh(); // a space says that the response is still to come
-          });
-          response.on("error", reject);
-          response.on("end", () => resolve({ status: response.statusCode ?? 0, text: this.#text }));
-        });
-        request.end(message.body);
-      });
-    } finally {
-      running = false;
-      clearTimeout(timer);
-    }
-  }
-
-  /** @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
-  #connect(endpoint, { tls, quickMs }, pool) {
-    const { pinned, background, extra } = this;
-    /** @type {Promise<never>} */
-    const abandoned = new Promise((_, reject) => {
-      this.#abort = reject;
-    });
-    return connect(endpoint, tls, { pool, abandoned, quickMs, pinned, background, extra, standby: Boolean(this.standbyPool) });
-  }
-
-  /** @param {Connection} connection @param {Parameters<Exchange["send"]>[1]} message @param {Pool} pool */
-  #open(connection, { path, body, token, tls, hostAsAddress }, pool) {
-    const { socket, endpoint } = connection;
-    const { host, port } = endpoint;
-    const address = socket.remoteAddress ?? this.address;
-    this.address = address;
-    /** @type {Record<string, string>} */
-    const headers = { "Content-Type": "application/json", Connection: "keep-alive" };
-    if (!body) headers["Conch-Missing-Status"] = "200"; // monitoring would count the 404 for a released lock as an error
-    if (token) headers.Authorization = `Bearer ${token}`;
-    if (hostAsAddress && address) headers.Host = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-    let usesSocket = false;
-    const createConnection = () => {
-      usesSocket = true;
-      return socket;
-    };
-    const options = { host, port, defaultPort: tls ? 443 : 80, method: body ? "POST" : "GET", path, headers, createConnection };
-    if (this.background) socket.unref();
-    else socket.ref();
-    try {
-      const request = new NativeRequest(options);
-      if (!usesSocket) socket.destroy(); // Bun 1.3 opens a plain connection of its own, once the request is ended
-      if (!usesSocket && tls) throw new Error("this JavaScript runtime cannot send requests over the client's TLS connection: use Node");
-      socket.once("free", () => pool.put(connection)); // as for an http.Agent: the response is complete, and allows another request
-      this.#abort = (reason) => request.destroy(reason);
-      return request;
-    } catch (error) {
-      pool.put(connection);
-      throw error;
-    }
-  }
-}
-
-// Finds working connections through a load balancer that picks a node at random for each connection.
-
-
-const searchIntervalMs = 150; // between probes
-const maxSearchProbes = 12; // that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
-const slowSearchIntervalMs = 400; // after maxSearchProbes probes without a success
-const searchActiveMs = 5_000; // after a failure, which covers the retry of the failed request
-const searchLingerMs = 600; // for which probes stay open without a waiter, which covers the pause before a retry
-
-/**
- * While the search is active, requests wait in order for a connection on which a node has responded. Meanwhile the search sends
- * probes, which are quorum reads on new connections. Probes overlap, so a slow node has time to respond.
- */
-class ConnectionSearch {
-  /** How long the last successful probe took. */
-  latencyMs = 0;
-  #hasIdle;
-  #sendProbe;
-  /** @type {Set<() => void>} */
-  #waiters = new Set(); // one for each request, oldest first; the function sends the request
-  /** @type {Map<AbortController, number>} */
-  #probes = new Map(); // the open probes, oldest first, with their start times
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #timer; // starts the next probe, or cancels the probes that no request waits for
-  #activeUntil = -Infinity;
-  #probeDue = -Infinity;
-  #started = 0; // probes since the last success
-  /** @type {ConchError | undefined} */
-  #error; // of the last probe that failed since the last success
-
-  /**
-   * @param {() => boolean} hasIdle Reports whether the next request would reuse a connection.
-   * @param {(signal: AbortSignal) => Promise<unknown>} sendProbe
-   */
-  constructor(hasIdle, sendProbe) {
-    this.#hasIdle = hasIdle;
-    this.#sendProbe = sendProbe;
-  }
-
-  isActive() {
-    return now() < this.#activeUntil;
-  }
-
-  activate() {
-    if (!this.isActive()) this.#reset(0);
-    this.#activeUntil = now() + searchActiveMs;
-  }
-
-  /** Lets requests open their own connections again. */
-  stop() {
-    this.#activeUntil = -Infinity;
-    this.#cancelProbes();
-    for (const send of this.#waiters) send();
-  }
-
-  /** Gives the idle connections to waiters, and starts a probe if one is needed and due. */
-  wake() {
-    for (const send of this.#waiters) {
-      if (!this.#hasIdle()) break;
-      send();
-    }
-    if (!this.#waiters.size) return;
-    if (now() >= this.#probeDue) this.#runProbe();
-    this.#schedule(() => this.wake(), Math.max(1, this.#probeDue - now()));
-  }
-
-  /**
-   * Waits for an idle connection, and returns the result of send. After the timeout, it fails like a request that got no response.
-   * @param {() => Promise<any>} send Must take the connection before its first await.
-   * @param {Endpoint} endpoint @param {number} timeoutMs @param {{ signal?: AbortSignal, background?: boolean }} options
-   * @returns {Promise<any>}
-   */
-  whenConnected(send, endpoint, timeoutMs, { signal, background }) {
-    return new Promise((resolve, reject) => {
-      signal?.throwIfAborted();
-      const leave = (lingerMs = 0) => {
-        clearTimeout(timer);
-        unsubscribe();
-        this.#waiters.delete(waiter);
-        if (!this.#waiters.size) this.#schedule(() => this.#cancelProbes(), lingerMs);
-      };
-      const waiter = () => {
-        leave();
-        resolve(send());
-      };
-      const timer = setTimeout(() => {
-        leave(searchLingerMs);
-        reject(this.#timeoutError(endpoint, timeoutMs));
-      }, timeoutMs);
-      if (background) timer.unref();
-      const unsubscribe = onAbort(signal, () => {
-        leave();
-        reject(signal?.reason);
-      });
-      this.#waiters.add(waiter);
-      this.wake();
-    });
-  }
-
-  /** Returns a separate error for each waiter, because callers extend the message. @param {Endpoint} endpoint @param {number} timeoutMs */
-  #timeoutError(endpoint, timeoutMs) {
-    if (this.#error) return Object.assign(new ConchError(this.#error.code, this.#error.message.replace(/ \(\w+\)$/, "")), this.#error);
-    const cause = new Abandoned(`no answer within ${Math.round(timeoutMs)} ms`);
-    return Object.assign(new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} does not answer: ${cause.message}`), { cause });
-  }
-
-  async #runProbe() {
-    const exhausted = this.#started >= maxSearchProbes;
-    const started = now();
-    this.#probeDue = started + (exhausted ? slowSearchIntervalMs : searchIntervalMs);
-    if (exhausted && this.#probes.size) return;
-    const probe = new AbortController();
-    this.#started++;
-    this.#probes.set(probe, started);
-    try {
-      await this.#sendProbe(probe.signal).finally(() => this.#probes.delete(probe));
-    } catch (/** @type {any} */ error) {
-      if (probe.signal.aborted) return;
-      if (isRetryable(error) && !isOverloaded(error)) this.#error = error;
-      else this.stop(); // more probes would not help
-      return;
-    }
-    this.#reset(now() - started);
-    this.#cancelProbes(started);
-    if (this.#hasIdle()) this.wake();
-    else this.stop(); // a proxy closes the connection after each response
-  }
-
-  #cancelProbes(startedBefore = Infinity) {
-    for (const [probe, started] of this.#probes) {
-      if (started < startedBefore) this.#cancel(probe);
-    }
-  }
-
-  /** @param {AbortController} probe */
-  #cancel(probe) {
-    this.#probes.delete(probe);
-    probe.abort();
-  }
-
-  /** @param {() => void} step @param {number} delayMs */
-  #schedule(step, delayMs) {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(step, delayMs).unref();
-  }
-
-  /** @param {number} latencyMs */
-  #reset(latencyMs) {
-    this.#started = 0;
-    this.#probeDue = -Infinity;
-    this.#error = undefined;
-    this.latencyMs = latencyMs;
-  }
 }
 
 // The URL that holds a client's settings: conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]. No error quotes it.
@@ -1298,7 +416,6 @@ const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); //
 
 /** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
 let contexts = []; // most recently used first
-let lastContextID = 0;
 
 /** @param {string} label @param {Buffer} der */
 const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
@@ -1311,25 +428,24 @@ const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64"
 function trustIssuingCAs(pem) {
   if (process.versions.deno) return pem;
   return pem.replace(certificatePattern, (certificate) => {
-    const parsed = new node_crypto.X509Certificate(certificate);
+    const parsed = new crypto.X509Certificate(certificate);
     return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
   });
 }
 
 /** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
 function tlsOptions(given) {
-  let entry = contexts.find((cached) => node_util.isDeepStrictEqual(cached.given, given));
+  let entry = contexts.find((cached) => util.isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    lastContextID++;
-    entry = { given, options: { secureContext: tls.createSecureContext(options), ...options, contextID: lastContextID } };
+    entry = { given, options: { secureContext: tls.createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
   return entry.options;
 }
 
 /** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
-const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\uFEFF/, "");
+const readText = (file) => file && fs.readFileSync(file, "utf8").replace(/^\uFEFF/, "");
 
 /** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
 class Credentials {
@@ -1387,14 +503,6 @@ class Credentials {
   }
 }
 
-/** The reason why a client with a cluster key cannot verify a node. */
-const wrongClusterKey =
-  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
-  "rotated; get a new URL with conch access";
-
-/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
-const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
-
 // The addresses of nodes, as users write them.
 
 
@@ -1426,627 +534,6 @@ function parseEndpoints(text) {
   const parts = unquote(text).split(/[,;]/).map(unquote);
   if (parts.length > 1 && !parts.at(-1)) parts.pop();
   return parts.flatMap((part) => part.split(/\s+/)).map((part) => new Endpoint(unquote(part)));
-}
-
-// The JSON form of the wire protocol: paths, responses and values.
-
-
-/** Returns the path that shows a key, a lock or an election. @param {string} kind @param {string} name */
-function pathOf(kind, name) {
-  try {
-    return `/${kind}/${encodeURIComponent(name).replaceAll(".", "%2E")}`;
-  } catch {
-    throw new ConchError("INVALID_ARGUMENT", `${JSON.stringify(name)} is not text in UTF-8`); // it has half of a surrogate pair
-  }
-}
-
-/** @type {Record<string, string | undefined>} */
-const services = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
-
-/** @param {string} method */
-const rpcPath = (method) => `/text/conch.v1.${services[method] ?? "Conch"}/${method}`;
-
-/** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
-const isRepeatable = (method) => method !== "ResizeSemaphore";
-
-/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} details */
-function unsupported(endpoint, feature, details) {
-  const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
-  return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
-}
-
-/**
- * Returns the message of a node, which may be an error message. It throws if the response has none.
- * @param {Endpoint} endpoint @param {{ status: number, text: string }} response
- * @returns {Record<string, any>}
- */
-function parseResponse(endpoint, { status, text }) {
-  let message;
-  try {
-    message = JSON.parse(text);
-  } catch {
-    // A proxy that speaks HTTP/1.0 takes a node's failure for the end of the body. Other invalid JSON is reported below.
-    const start = text.trimStart().slice(0, 1);
-    const cutShort = start === "{" || (status === 200 && !start);
-    if (cutShort) throw new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} ended its response early`);
-  }
-  const fromGateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
-  if (!message || typeof message !== "object" || (fromGateway && !("definite" in message))) {
-    const code = fromGateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
-    throw new ConchError(code, `${endpoint.text} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
-  }
-  return message;
-}
-
-/** Converts the error message of a node. @param {Endpoint} endpoint @param {Record<string, any>} message @param {string} text */
-function responseError(endpoint, message, text) {
-  const [, unknown] = /^(?:unknown rpc:|the body of .* unknown field) "(?:.*\/)?([^"]*)"/.exec(message.message) ?? [];
-  if (unknown) return unsupported(endpoint, unknown, message);
-  return new ConchError(String(message.code ?? "INTERNAL"), message.message ?? text, message);
-}
-
-/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
-function heldDetails(error) {
-  const { code, message, definite, sinceUnixMs, holderLabels, stopping } = error;
-  /** @type {Record<string, any>} */
-  const details = { code, message, definite };
-  for (const field of ["holder", "token", "position", "revision"]) {
-    if (field in error) details[field] = Number(error[field]);
-  }
-  if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
-  if (holderLabels) details.holder_labels = holderLabels;
-  if (stopping) {
-    const { session = 0, token = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
-    const times = { remaining_ms: Number(remainingMs), last_heard_ms: Number(lastHeardMs) };
-    details.stopping = { session: Number(session), token: Number(token), ...(labels && { labels }), ...times };
-  }
-  return details;
-}
-
-/**
- * Returns the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping.
- * @param {Record<string, any>} details
- */
-function describeRejection({ message, holder, token, holder_labels: labels = {}, stopping }) {
-  let text = String(message);
-  if (holder && !text.includes(`session ${holder}`)) text += `; held by session ${holder} with token ${token}`;
-  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
-  if (pairs.length) text += `, ${pairs.join(" ")}`;
-  if (!stopping) return text;
-  const who = stopping.labels?.host || `session ${stopping.session}`;
-  const times = `${Math.ceil(stopping.remaining_ms / 1000)} s (last heard ${Math.floor(stopping.last_heard_ms / 1000)} s ago)`;
-  return `${text}; ${who} is stopping, and keeps its place until it confirms its stop, or for ${times}`;
-}
-
-/** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */
-function allowNotFound(error) {
-  if (!hasCode(error, "NOT_FOUND")) throw error;
-  return error.details;
-}
-
-/** Returns the value of a key or a leader. @param {string} name @param {{ value?: string, valueBase64?: string } | undefined} found */
-function textOf(name, found) {
-  if (found?.valueBase64) throw invalid(name, "its value is not text");
-  return found && (found.value ?? "");
-}
-
-/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: string, valueBase64?: string }} message */
-const lossyValue = ({ value, valueBase64 = "" }) => value ?? Buffer.from(valueBase64, "base64").toString();
-
-/** Returns the condition of a transaction that a lock is held. @param {{ name: string, token: number }} hold */
-const heldCompare = ({ name, token }) => ({ target: "HELD_LOCK", key: name, number: token });
-
-// Requests to the cluster: the choice of a node, timeouts and retries.
-
-
-const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
-const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
-const firstTimeoutMs = 1_000; // for the first response of a node; a node that hangs costs no more
-const probeIntervalMs = 3_000; // between the linearizable reads by which holders, waiters and watches check their node
-const maxProbeTimeoutMs = 4_000; // so that two nodes that hang delay a change by less than 10 s
-const pollSilenceMs = 30_000; // for which the connection of a long poll may be silent
-
-const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
-const maxBackoffMs = 500; // the same in a long outage
-const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
-const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
-const maxEndpoints = 128;
-const slowLinkBytesPerSecond = 400 << 10; // what the worst supported link achieves in a bad case
-
-/**
- * Returns how long a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write.
- * @param {object} body
- */
-const maxTransferMs = (body) => 1000 * Math.floor((3 * Buffer.byteLength(JSON.stringify(body))) / slowLinkBytesPerSecond);
-
-/** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
-const retryPauseMs = (failures) => jitter(Math.min(minBackoffMs * failures, maxBackoffMs));
-
-/** Sends requests to any node that responds. A method without a body is a path to read. */
-class Transport {
-  /** When a node last decided a request. */
-  decidedAt = -Infinity;
-  /** When a request last failed at the node in use. */
-  nodeFailedAt = -Infinity;
-  /** How long recent responses took, with more weight on slow ones. */
-  latencyMs = 0;
-  /** Why the cluster rejects the credential; empty once a request has succeeded. */
-  rejection = "";
-  /** @type {Set<string>} */
-  #unknownHosts = new Set(); // the endpoints whose names a node has rejected in the Host header
-  #config;
-  #limits;
-  #log;
-  #endpoints;
-  #lastNode = ""; // the endpoint that last decided a request
-  #lastError = ""; // why an attempt last failed
-  #respondedAt = -Infinity; // when a node last responded
-  #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
-  #failingSince = Infinity; // when the first request failed after the last decided one
-  #recoveredAt = -Infinity; // when a keep-alive last ended a failover; the failures of earlier requests say nothing new
-  #extendedUntil = -Infinity; // when the last attempt that has waited for a connection search times out
-  #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
-  #search = new ConnectionSearch(
-    () => this.#hasIdleConnection(),
-    (signal) => this.#probeNewConnection(signal),
-  );
-
-  /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
-  constructor(config, limits, log) {
-    this.#log = log;
-    this.#config = config;
-    this.#limits = limits;
-    this.#endpoints = config.endpoints;
-  }
-
-  /**
-   * Sends a request without knowing whether any node responds: the next node is tried soon, and silence is an error after 5 s.
-   * The time that the request waits in the client counts only if the requests ahead of it failed.
-   * @param {string} method @param {object | (() => object) | undefined} body A function is called for each attempt.
-   * @param {{ timeoutMs?: number, signal?: AbortSignal, onSend?: () => void }} [options]
-   */
-  request(method, body, { timeoutMs = leaderlessTimeoutMs, signal, onSend } = {}) {
-    const queuedAt = now();
-    return this.#limits.requests.run(async () => {
-      let start = this.#gaveUpAt > Math.max(queuedAt, this.decidedAt) ? queuedAt : now();
-      const silentUntil = () => Math.max(start, this.#respondedAt) + silenceTimeoutMs;
-      /** @type {Map<string, Error>} */
-      const silentNodes = new Map(); // with the reasons
-      for (let failures = 0; ; failures++) {
-        const sent = now();
-        const attemptMs = Math.max(50, Math.min(timeoutMs / 3, this.timeoutMs(failures), silentUntil() - sent));
-        try {
-          return await this.attempt(method, body, attemptMs, { signal, onSend, deadline: start + timeoutMs });
-        } catch (/** @type {any} */ error) {
-          if (!isRetryable(error)) throw error;
-          const endpoint = error.message.split(" ")[0];
-          const timedOut = !error.cause?.code; // A timeout says less than an earlier error, because the last attempts are very short.
-          if (this.#config.hasClusterKey && error.cause && isUnverified(error.cause)) error.message = `${endpoint}: ${wrongClusterKey}`;
-          if (!error.cause) silentNodes.clear(); // a node has responded
-          else if (!timedOut || !silentNodes.has(endpoint)) silentNodes.set(endpoint, error);
-          // Time in which the event loop was blocked is no silence of the nodes.
-          start += Math.max(0, now() - Math.max(sent + attemptMs, this.#extendedUntil));
-          const leftMs = Math.min(start + timeoutMs, silentUntil()) - minBackoffMs - now();
-          const isWrongKey = [...silentNodes.values()].some(({ message }) => message.includes(wrongClusterKey));
-          if (leftMs <= 0 || (isWrongKey && this.#respondedAt === -Infinity && silentNodes.size === this.#endpoints.length)) {
-            this.#gaveUpAt = now();
-            if (!silentNodes.size) throw error;
-            throw new ConchError("UNAVAILABLE", describeSilence(silentNodes));
-          }
-          await pause(Math.min(this.backoffMs(error), leftMs), signal);
-        }
-      }
-    }, signal);
-  }
-
-  /**
-   * Repeats a request unchanged until a node has decided it, or until a deadline.
-   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
-   * @param {number} [transferMs] Extends the timeout of each attempt, also beyond the deadline.
-   */
-  async retryUntil(method, body, deadline, signal, transferMs = 0) {
-    for (let failures = 0; ; failures++) {
-      try {
-        const timeoutMs = Math.max(50, Math.min(this.timeoutMs(failures), deadline - now())) + transferMs;
-        return await this.attempt(method, body, timeoutMs, { signal, deadline: deadline + transferMs });
-      } catch (error) {
-        const leftMs = deadline - minBackoffMs - now();
-        if (!isRetryable(error) || leftMs <= 0) throw error;
-        await pause(Math.min(this.backoffMs(error), leftMs), signal);
-      }
-    }
-  }
-
-  /**
-   * Sends a write whose late copy would undo a later write. It is sent again only after a definite rejection.
-   * @param {string} method @param {object} body
-   */
-  async writeAtMostOnce(method, body) {
-    const deadline = now() + leaderlessTimeoutMs;
-    for (;;) {
-      await this.request("WhoAmI", {}); // finds a node with a quorum, and leaves a connection to it
-      try {
-        return await this.#limits.requests.run(() => this.attempt(method, body, silenceTimeoutMs));
-      } catch (/** @type {any} */ error) {
-        if (!isRetryable(error) || !error.details.definite || now() > deadline) throw error;
-        await pause(this.backoffMs(error));
-      }
-    }
-  }
-
-  /**
-   * Sends a request once, to the best node. If that node fails, the next request goes to another node.
-   * During a connection search, the timeout applies first to the wait for a connection, and then to the request.
-   * @param {string} method @param {object | (() => object) | undefined} body @param {number} timeoutMs
-   * @param {object} [options]
-   * @param {AbortSignal} [options.signal]
-   * @param {boolean} [options.background] The request does not keep the process alive. It does not wait for a connection search,
-   *   because all holders would search at once during an election.
-   * @param {(error: unknown) => boolean} [options.harmless] Reports whether a retryable error is no failure of the node.
-   * @param {Route} [options.route] Replaces the best node, and decides whether the request waits for a connection search.
-   * @param {number} [options.deadline] A connection search does not extend the attempt beyond this time.
-   * @param {() => void} [options.onSend] See Exchange.
-   */
-  async attempt(method, body, timeoutMs, { signal, background, harmless, route, onSend, deadline = Infinity } = {}) {
-    let endpoint = route?.endpoint ?? this.#bestEndpoint();
-    const exchange = new Exchange(signal, background);
-    exchange.pinned = route?.pinned;
-    exchange.reserved = route?.standby;
-    exchange.onSend = onSend;
-    if (route?.searches) this.#search.activate();
-    let sent = now();
-    const send = (limitMs = timeoutMs) => this.#send(endpoint, method, typeof body === "function" ? body() : body, limitMs, exchange);
-    const sendAfterSearch = async () => {
-      endpoint = this.#bestEndpoint();
-      const leftMs = Math.max(deadline, sent + timeoutMs) - now();
-      const limitMs = Math.max(50, Math.min(Math.max(timeoutMs, 1.5 * this.#search.latencyMs), leftMs));
-      sent = now();
-      this.#extendedUntil = Math.max(this.#extendedUntil, sent + limitMs);
-      return send(limitMs);
-    };
-    try {
-      const searching = route ? route.searches : !background && this.#search.isActive();
-      const response = await (searching ? this.#search.whenConnected(sendAfterSearch, endpoint, timeoutMs, exchange) : send());
-      this.#recordDecision(endpoint, sent);
-      return response;
-    } catch (/** @type {any} */ error) {
-      const slowHandshake = error.cause instanceof Abandoned && !exchange.connection && this.decidedAt > sent; // open connections work
-      if (isRetryable(error) && !harmless?.(error) && !slowHandshake) this.#recordFailure(endpoint, exchange, error, sent);
-      if (isRetryable(error) && !route) this.#updateSearch(error, sent);
-      if (!isRetryable(error) && !signal?.aborted) this.#recordDecision(endpoint, sent);
-      throw error;
-    }
-  }
-
-  /**
-   * Sends a check in the background. A node that rejects it with OVERLOADED has not failed.
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {AbortSignal} [signal]
-   */
-  probe(method, body, timeoutMs, signal) {
-    return this.attempt(method, body, timeoutMs, { signal, background: true, harmless: isOverloaded });
-  }
-
-  /**
-   * Sends a request that a node answers only after a change. undefined: it timed out or was moved, which is no failure.
-   * @param {string} method @param {object | undefined} body @param {number} timeoutMs @param {Exchange} exchange
-   */
-  async poll(method, body, timeoutMs, exchange) {
-    const endpoint = this.#bestEndpoint();
-    exchange.polled = endpoint;
-    exchange.polledAt = now();
-    try {
-      return await this.#send(endpoint, method, body, timeoutMs, exchange);
-    } catch (error) {
-      if (error instanceof ConchError && error.cause instanceof Abandoned) return undefined;
-      if (isRetryable(error)) this.#recordFailure(endpoint, exchange, error, exchange.polledAt);
-      throw error;
-    }
-  }
-
-  /**
-   * Sends one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node.
-   * @param {string} method @param {object} body @param {number} deadline @param {AbortSignal} [signal]
-   */
-  async readHistory(method, body, deadline, signal) {
-    const timeoutMs = deadline - now();
-    const response = timeoutMs > 0 && (await this.poll(method, body, timeoutMs, new Exchange(signal)));
-    if (!response) throw new ConchError("UNAVAILABLE", "the history was not read in time");
-    return response;
-  }
-
-  /** Ends a long poll unless it is at the node that the next request would go to. @param {Exchange} exchange */
-  movePoll(exchange) {
-    if (!exchange.polled) return;
-    const failedSince = lastDisruption(exchange.polled) > exchange.polledAt; // a name or a load balancer now leads to another node
-    if (failedSince || exchange.polled.text !== this.#bestEndpoint().text) exchange.abandon();
-  }
-
-  /**
-   * Returns how long to pause after a failed attempt. Clients that fail at the same moment retry at different moments.
-   * The limit grows to a quarter of the outage so far, so a killed node is left quickly, and slow nodes get fewer attempts.
-   * @param {any} error
-   */
-  backoffMs(error) {
-    const limitMs = Math.min(Math.max(minBackoffMs, (now() - this.#failingSince) / 4), maxBackoffMs);
-    const requestedMs = isOverloaded(error) ? (error.details.retry_after_ms ?? 0) : 0;
-    return Math.min(requestedMs, maxRetryAfterMs) + Math.random() * limitMs;
-  }
-
-  /** Returns how long to wait for a response after a number of failed attempts. The time doubles once all nodes were tried. */
-  timeoutMs(failures = 0) {
-    const baseMs = Math.min(Math.max(firstTimeoutMs, 2 * this.latencyMs), silenceTimeoutMs / 2);
-    if (!failures) return baseMs;
-    return baseMs * 2 ** Math.min(Math.floor(failures / this.#countNodes()), 6);
-  }
-
-  closeIdleConnections() {
-    this.#endpoints.forEach(closeIdleConnections);
-  }
-
-  bestRoute() {
-    return new Route(this.#bestEndpoint());
-  }
-
-  /** Returns a route to each node, the best first. */
-  routes() {
-    const endpoints = [...this.#endpoints].sort((a, b) => lastFailure(a) - lastFailure(b));
-    return endpoints.flatMap((endpoint) => {
-      const addresses = addressesOf(endpoint);
-      return addresses.length > 1 ? addresses.map((pinned) => new Route(endpoint, pinned)) : [new Route(endpoint)];
-    });
-  }
-
-  /** Reports whether the client has only one endpoint, which may be a load balancer that picks a node for each connection. */
-  mayBeBalanced() {
-    return this.#endpoints.length === 1;
-  }
-
-  /** Stops using the connections that may have stalled. */
-  giveUpConnections() {
-    markDisrupted(this.#bestEndpoint());
-    this.closeIdleConnections();
-  }
-
-  /**
-   * Returns a standby on which a node with a quorum has responded: the given one, or a new one if that is closed or has an old
-   * certificate. undefined: a proxy keeps no connection.
-   * @param {Route} route @param {Connection | undefined} standby @param {AbortSignal} signal
-   */
-  async checkStandby({ endpoint, pinned }, standby, signal) {
-    const { tls } = this.#config.credentialsFor(endpoint);
-    const standbyPool = new Pool();
-    const reserved = standby?.secure === tls ? standby : undefined;
-    const exchange = Object.assign(new Exchange(signal, true), { pinned, reserved, standbyPool, extra: true });
-    try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange);
-    } catch (error) {
-      standbyPool.close(endpoint);
-      throw error;
-    }
-    return exchange.connection?.pool && exchange.connection;
-  }
-
-  /**
-   * Ends a failover: forgets the failures of a node that has responded, and avoids slower nodes.
-   * @param {Route} route @param {Iterable<Route>} slower
-   */
-  prefer(route, slower) {
-    this.#recoveredAt = now();
-    for (const { endpoint, pinned } of slower) markFailed(endpoint, pinned?.address);
-    markServing(route.endpoint, route.pinned?.address);
-  }
-
-  #countNodes() {
-    return this.#endpoints.reduce((sum, endpoint) => sum + (addressesOf(endpoint).length || 1), 0);
-  }
-
-  /**
-   * Searches after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast.
-   * @param {unknown} error @param {number} sent
-   */
-  #updateSearch(error, sent) {
-    const failingMs = now() - Math.min(sent, this.#failingSince);
-    if (isOverloaded(error) || this.#endpoints.length > 1) this.#search.stop();
-    else if (now() - sent > searchIntervalMs && failingMs >= firstTimeoutMs - clockErrorMs) this.#search.activate();
-  }
-
-  #hasIdleConnection() {
-    const endpoint = this.#bestEndpoint();
-    try {
-      return Boolean(requestPool.find(endpoint, this.#config.credentialsFor(endpoint).tls));
-    } catch {
-      return false; // the next probe reports that the credentials cannot be read
-    }
-  }
-
-  /**
-   * Sends a read that only a node with a quorum responds to. No connection is idle, so it opens one. Probes take turns among the addresses.
-   * @param {AbortSignal} signal
-   */
-  async #probeNewConnection(signal) {
-    const { endpoint, pinned } = this.routes()[0];
-    avoidAddress(endpoint);
-    await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, Object.assign(new Exchange(signal, true), { pinned, extra: true }));
-    markServing(endpoint, pinned?.address);
-  }
-
-  /** Returns the node that never failed, or whose last failure is the oldest. */
-  #bestEndpoint() {
-    return this.#endpoints.reduce((best, other) => (lastFailure(other) < lastFailure(best) ? other : best));
-  }
-
-  /** @param {Endpoint} endpoint @param {Exchange} exchange @param {any} error @param {number} sent */
-  #recordFailure(endpoint, exchange, error, sent) {
-    if (sent < this.#recoveredAt) return;
-    if (endpoint === this.#bestEndpoint()) this.nodeFailedAt = now();
-    this.#lastError = messageOf(error);
-    this.#failingSince = Math.min(this.#failingSince, now());
-    markFailed(endpoint, exchange.address);
-    closeIdleConnections(endpoint); // they may be as dead as the connection that failed
-  }
-
-  /** @param {Endpoint} endpoint @param {number} sent */
-  #recordDecision(endpoint, sent) {
-    // A late response from the node that the client has left is no change back.
-    if (endpoint.text !== this.#lastNode && endpoint === this.#bestEndpoint()) {
-      if (this.#lastNode) this.#log(`switched from node ${this.#lastNode} to ${endpoint.text}${this.#lastError && `: ${this.#lastError}`}`);
-      this.#lastNode = endpoint.text;
-      this.#lastError = "";
-    }
-    this.#failingSince = Infinity;
-    this.decidedAt = now();
-    this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
-    this.#search.wake();
-    if (endpoint !== this.#endpoints[0] && !this.#probingEarlier) this.#probeEarlierEndpoint();
-  }
-
-  /** Returns to an earlier endpoint of the list if it serves again, so that the client does not stay at a distant site. */
-  async #probeEarlierEndpoint() {
-    const earlier = this.#endpoints.slice(0, this.#endpoints.indexOf(this.#bestEndpoint()));
-    const endpoint = earlier.find((candidate) => now() - lastFailure(candidate) >= returnDelayMs);
-    if (!endpoint) return;
-    const exchange = new Exchange(undefined, true);
-    this.#probingEarlier = true;
-    try {
-      await this.#send(endpoint, "WhoAmI", {}, silenceTimeoutMs, exchange); // only a node with a quorum responds
-      markServing(endpoint);
-    } catch {
-      markFailed(endpoint, exchange.address);
-    } finally {
-      this.#probingEarlier = false;
-    }
-  }
-
-  /**
-   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
-   * @param {Exchange} exchange
-   * @returns {Promise<any>}
-   */
-  async #send(endpoint, method, body, timeoutMs, exchange) {
-    try {
-      return await this.#sendAndParse(endpoint, method, body, timeoutMs, exchange);
-    } catch (error) {
-      // In the pool, the connection would lead another request to this bad node.
-      if (isRetryable(error) && !isOverloaded(error) && exchange.connection?.pool) exchange.connection.socket.destroy();
-      throw error;
-    }
-  }
-
-  /**
-   * @param {Endpoint} endpoint @param {string} method @param {object | undefined} body @param {number} timeoutMs
-   * @param {Exchange} exchange
-   */
-  async #sendAndParse(endpoint, method, body, timeoutMs, exchange) {
-    exchange.signal?.throwIfAborted();
-    const { cell } = this.#config;
-    const { tls, token } = this.#config.credentialsFor(endpoint);
-    let path = body ? rpcPath(method) : method;
-    if (cell) path += `${path.includes("?") ? "&" : "?"}cell=${encodeURIComponent(cell)}`;
-    const request = { path, body: body && JSON.stringify(body), token, tls, repeatable: isRepeatable(method), quickMs: this.timeoutMs() };
-    const response = await (body ? exchange.send(endpoint, request, timeoutMs) : this.#get(endpoint, request, timeoutMs, exchange));
-    const message = parseResponse(endpoint, response);
-    this.#respondedAt = now();
-    const succeeded = response.status === 200 && !("definite" in message); // an error after a long wait has the status 200, too
-    if (succeeded) {
-      this.rejection = "";
-      return message;
-    }
-    if (message.code === "UNAUTHENTICATED") this.rejection = message.message;
-    if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
-    // The nodes that have the cell come first from now on, and the configured ones among them keep their order.
-    const configured = this.#config.endpoints.map(({ text }) => text).filter((text) => message.endpoints.includes(text));
-    const hosts = parseEndpoints([...new Set([...configured, ...message.endpoints])].join(","));
-    const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
-    this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
-    this.#search.stop();
-    throw new ConchError("UNAVAILABLE", message.message, message);
-  }
-
-  /**
-   * Sends a GET with the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address instead.
-   * @param {Endpoint} endpoint @param {Parameters<Exchange["send"]>[1]} request @param {number} timeoutMs @param {Exchange} exchange
-   */
-  async #get(endpoint, request, timeoutMs, exchange) {
-    let byName;
-    if (!this.#unknownHosts.has(endpoint.text)) {
-      byName = await exchange.send(endpoint, request, timeoutMs);
-      if (byName.status !== 403 || !byName.text.includes("--allow-host")) return byName;
-      exchange.signal?.throwIfAborted();
-    }
-    const byAddress = await exchange.send(endpoint, { ...request, hostAsAddress: true }, timeoutMs);
-    const reachedNode = byAddress.status === 200 || byAddress.text.includes('"definite"');
-    if (reachedNode) this.#unknownHosts.add(endpoint.text);
-    const needsName = !reachedNode && byAddress.status < 500; // a proxy routes by name, so the node's error has the remedy
-    return needsName && byName ? byName : byAddress;
-  }
-}
-
-// The releases and withdrawals that no node has confirmed in time.
-
-
-// A service goes on making calls during an outage, but only the first ones can have reached the cluster.
-const maxWithoutSession = 1_000;
-
-/**
- * Repeats releases and withdrawals until the client is closed. Sessions outlive an outage, so the cluster would otherwise keep a
- * lock for a whole TTL, or grant it to a request that nobody waits for. The requests do not keep the process alive.
- */
-class Cleanups {
-  #transport;
-  #closed;
-  /** @type {Set<Hold>} */
-  #pending = new Set(); // oldest first
-  #running = false;
-
-  /** @param {Transport} transport @param {AbortSignal} closed */
-  constructor(transport, closed) {
-    this.#transport = transport;
-    this.#closed = closed;
-  }
-
-  /** @param {Hold} hold */
-  add(hold) {
-    if (!hold.session && this.#pending.size >= maxWithoutSession) return;
-    this.#pending.add(hold);
-    if (!this.#running) this.#run();
-  }
-
-  /** @param {Hold} hold */
-  has(hold) {
-    return this.#pending.has(hold);
-  }
-
-  /**
-   * Works through the pending holds until a request fails, and reports whether none has. The oldest hold goes alone, so that an
-   * outage costs one request at a time.
-   * @param {number} timeoutMs Of each request.
-   */
-  async flush(timeoutMs) {
-    /** @param {string} method @param {object} body */
-    const send = (method, body) => this.#transport.attempt(method, body, timeoutMs, { background: true });
-    /** @param {Hold} hold */
-    const finish = async (hold) => {
-      const isDecided = await hold.repeatCleanup(send).then(() => true, (error) => !isRetryable(error));
-      if (isDecided) this.#pending.delete(hold);
-      return isDecided;
-    };
-    for (let size = 1; this.#pending.size; size = maxRequests) {
-      const results = await Promise.all([...this.#pending].slice(0, size).map(finish));
-      if (results.includes(false)) return false;
-    }
-    return true;
-  }
-
-  async #run() {
-    this.#running = true;
-    for (let failures = 0; this.#pending.size; ) {
-      await pause(retryPauseMs(failures + 1), undefined, true);
-      if (this.#closed.aborted) break;
-      const succeeded = await this.flush(Math.min(this.#transport.timeoutMs(failures), maxProbeTimeoutMs));
-      failures = succeeded ? 0 : failures + 1;
-    }
-    this.#running = false;
-  }
 }
 
 // The settings of a client, from its arguments, the cluster URL and the environment, in that order of precedence.
@@ -2094,7 +581,7 @@ function locateCluster(argument) {
 /** Returns an absolute path, because the program may change its directory. @param {string | undefined} file */
 function absolutePath(file) {
   if (!file) return undefined;
-  if (!secretPattern.test(file) || node_fs.existsSync(file)) return node_path.resolve(file);
+  if (!secretPattern.test(file) || fs.existsSync(file)) return path.resolve(file);
   const message = "expected a file name, but got the token, key or certificate itself: write it to a file that only you can read";
   throw new ConchError("INVALID_ARGUMENT", message);
 }
@@ -2144,1141 +631,120 @@ function checkedLogger(logger) {
   throw new TypeError("Client: logger must have the methods info and warn, as console does");
 }
 
-/** Where a client connects, and how it authenticates. */
+/** Lets JSON restore every kind of bytes as a Buffer. @param {string} _key @param {any} value */
+function replaceBytes(_key, value) {
+  return ArrayBuffer.isView(value) ? Buffer.from(value.buffer, value.byteOffset, value.byteLength).toJSON() : value;
+}
+
+/** The settings of a client. The program may replace the access token or the certificate in its options at any time. */
 class Config {
+  /** The settings for the engine: as JSON, by which equal clients share a connection. @type {string | object} */
+  engineSettings = "";
+  /** The settings for TLS have functions or native objects, which cannot pass to another thread. */
+  needsCallerThread;
   #options;
   #settings;
-  #credentials;
+  /** @type {unknown[]} */
+  #secrets = []; // the values in the options that engineSettings was made from
 
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     this.#settings = readSettings(endpoints, options);
-    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
+    this.#options = options || {};
     this.logger = checkedLogger(this.#options.logger);
-    this.endpoints = parseEndpoints(this.#settings.endpoints.join(","));
-    this.cell = this.#settings.cell;
-    this.hasClusterKey = Boolean(this.#settings.clusterKey);
-    this.#credentials = new Credentials(this.#settings);
-    this.#credentials.read(); // a file that is missing or invalid now is an error of the caller
+    new Credentials(this.#settings).read(); // a file that is missing or invalid now is an error of the caller
+    const { tls = {} } = this.#settings;
+    this.needsCallerThread = Boolean(tls.secureContext) || Object.values(tls).some((value) => typeof value === "function");
+    this.refresh();
   }
 
-  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
-  credentialsFor(endpoint) {
-    let credentials;
-    try {
-      credentials = this.#readCredentials();
-    } catch (error) {
-      // The files are probably being renewed, so the request is retried.
-      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
-    }
-    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#settings.insecure) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
-    }
-    return credentials;
-  }
-
-  readToken() {
-    return this.#readCredentials().token;
-  }
-
-  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
-  readCertificate() {
-    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
-    const tls = this.#readCredentials().tls;
-    return tls?.cert ?? tls?.pfx;
-  }
-
-  #readCredentials() {
+  /** Takes over what the program has replaced in the options, and reports whether there is anything. */
+  refresh() {
     const { token, tls } = this.#options;
-    if (token) this.#settings.token = String(token);
-    if (tls) this.#settings.tls = tls;
-    return this.#credentials.read();
-  }
-}
-
-// The warning that a holder's credential is about to expire.
-
-
-const minNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
-const maxNoticeMs = 14 * 24 * 3600_000;
-
-/** Returns a certificate's lifetime, or 0 if it is not in PEM format. @param {string} pem */
-function lifetimeMsOf(pem) {
-  try {
-    const { validFrom, validTo } = new node_crypto.X509Certificate(pem);
-    return Date.parse(validTo) - Date.parse(validFrom);
-  } catch {
-    return 0;
-  }
-}
-
-/** Asks the cluster once for the lifetime of each credential, and again when a warning is due. */
-class CredentialExpiry {
-  #config;
-  #transport;
-  #warn;
-  #credential = ""; // the token or the client certificate that the other fields describe
-  #checkAt = 0;
-  #noticeMs = 0; // the remaining lifetime from which on the client warns
-
-  /** @param {Config} config @param {Transport} transport @param {(message: string) => void} warn */
-  constructor(config, transport, warn) {
-    this.#config = config;
-    this.#transport = transport;
-    this.#warn = warn;
-  }
-
-  /** Warns if the credential expires soon. After an error, the next call tries again. @param {string} name Of a lock at risk. */
-  async check(name) {
-    const token = String(this.#config.readToken() ?? "");
-    const current = token || String(this.#config.readCertificate() ?? "");
-    if (!current || (current === this.#credential && now() < this.#checkAt)) return;
-    const { credential, expiresInMs } = await this.#transport.probe("WhoAmI", {}, this.#transport.timeoutMs());
-    const leftMs = Number(expiresInMs) || Infinity;
-    if (current !== this.#credential) {
-      const isJWT = token && !credential;
-      const lifetimeMs = (!token && lifetimeMsOf(current)) || leftMs;
-      this.#noticeMs = Math.max(minNoticeMs, isJWT ? 0 : Math.min(lifetimeMs / 3, maxNoticeMs));
-      this.#credential = current;
-    }
-    const isSoon = leftMs <= this.#noticeMs;
-    this.#checkAt = now() + (isSoon ? Math.max(minNoticeMs, leftMs / 2) : leftMs - this.#noticeMs);
-    const kind = token ? "credential" : "client certificate";
-    if (isSoon) this.#warn(`the ${kind} expires in ${Math.round(leftMs / 1000)} s: renew it, or ${JSON.stringify(name)} will be lost`);
-  }
-}
-
-// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
-
-const failedPrefix = "failed: ";
-const stoppedReason = "stopped";
-/** The reason with which a holder closes a session that it has lost, or given up. */
-const lostReason = "lost";
-
-/**
- * Calls a leader's work, and notes its outcome for the resignation.
- * @template T @param {Hold} hold @param {() => T} work @param {AbortSignal} stop Aborts if the application stops the work.
- */
-async function reportingOutcome(hold, work, stop) {
-  const { reason = "", ended } = hold.predecessor ?? {};
-  // The cluster may be counting failures, and only a success ends them.
-  const followsFailure = reason.startsWith(failedPrefix) || [stoppedReason, lostReason].includes(reason) || ended === "expired";
-  try {
-    const result = await work();
-    if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");
-    return result;
-  } catch (error) {
-    if (!stop.aborted && !isCancellation(error)) hold.resignWith(`${failedPrefix}the function threw ${typeNameOf(error)}`);
-    else if (followsFailure) hold.resignWith(stoppedReason);
-    throw error;
-  }
-}
-
-/** Node also wraps the timeout of a signal in an AbortError. @param {any} error */
-const isCancellation = (error) => error?.name === "AbortError" && error.cause?.name !== "TimeoutError";
-
-/** Returns a short name for what was thrown. An error's message may contain secrets. @param {unknown} error */
-const typeNameOf = (error) => (error instanceof Error && /^\w{1,100}$/.test(error.name) ? error.name : "an error");
-
-// The state of one acquisition, from its request to its release.
-
-
-/** The requests of all clients that close empty sessions in the background. @type {Set<Promise<unknown>>} */
-const closingSessions = new Set();
-
-/** Returns the body of CancelClaim. @param {string} session @param {number} claimSequence */
-const cancellation = (session, claimSequence) => ({ session, sequence: claimSequence + 1, claimSequence });
-
-/** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
-class Hold {
-  session = "";
-  /** Until when the session is safe without another keep-alive. */
-  deadline = Infinity;
-  /** When the newest acknowledged keep-alive was sent. */
-  renewedAt = -Infinity;
-  /**
-   * The claim as it was sent; undefined if it is unsent or rejected. Repeating the request tells what became of the claim.
-   * @type {Record<string, any> | undefined}
-   */
-  request;
-  /** Finds the session while an OpenSession with the claim has no response. @type {object | undefined} */
-  openRequest;
-  /** The OpenSession without a claim, whose nonce also finds the session. @type {object} */
-  plainOpenRequest = {};
-  /** An OpenSession has had a connection, so a node may have received it. */
-  wasSent = false;
-
-  // The grant. The token is 0 until then.
-  token = 0;
-  /** @type {string[]} */
-  names = [];
-  term = 0;
-  /** @type {Predecessor | undefined} */
-  predecessor;
-  /** The revision up to which the lock is known to be held. */
-  revision = "";
-
-  /** Closing the session is not enough, because it would not count as a release. */
-  needsRelease = false;
-  hasTemporaryKeys = false;
-  /** A function runs under the lock, and releases the lock when it returns. */
-  hasWork = false;
-  /** A transfer is in flight, or has succeeded. */
-  transferring = false;
-  /** The loss was reported without its cause, because the cluster was slow to tell it. close asks again. */
-  reasonUnknown = false;
-  /**
-   * Set once the cluster has reported the end of the grant or its session. Resolves when the hold has ended with the cause.
-   * @type {Promise<void> | undefined}
-   */
-  endReport;
-  /** The cluster did not confirm the cancellation of the claim. */
-  leftBehind = false;
-  /** No node has decided the withdrawal in time, so the request may still be queued or granted. */
-  withdrawalPending = false;
-
-  #ended = new AbortController();
-  #isWithdrawn = false;
-  #resignReason = "";
-  #sequence = 0; // of the last request that changed something
-  /** @type {Promise<unknown>} */
-  #lastWrite = Promise.resolve(); // writes go one by one
-  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #maxHoldTimer;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #forgetTimer;
-  /** @type {Promise<void> | undefined} */
-  #closed;
-
-  /** @param {Core} core @param {ClaimOptions} options */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields }) {
-    this.core = core;
-    this.kind = kind;
-    this.name = name;
-    this.ttlMs = ttlMs;
-    this.sessionTtlMs = sessionTtlMs;
-    this.fields = fields;
-    this.method = kind === "locks" ? "Acquire" : "Campaign";
-    /** Aborts when the hold ends. The reason is the error Lost. */
-    this.signal = this.#ended.signal;
-    /** The long poll that reports the grant. */
-    this.exchange = new Exchange(this.signal);
-  }
-
-  /** Whether the holder has given the lock up. */
-  get released() {
-    return this.#closed !== undefined;
-  }
-
-  /** Returns the next sequence number. With it, a repeated request takes effect once. */
-  nextSequence() {
-    return ++this.#sequence;
-  }
-
-  /** Reports whether another client may hold the lock. It ends a hold whose time is over. */
-  isOver(time = now()) {
-    if (time >= this.deadline) {
-      const { rejection } = this.core.transport;
-      this.end("SESSION_OVER", rejection ? `the cluster rejects the credential: ${rejection}` : "the cluster was not reached in time");
-    }
-    if (time >= this.#maxHoldDeadline) this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
-    return this.signal.aborted;
-  }
-
-  remainingMs() {
-    return this.isOver() ? 0 : Math.max(1, Math.min(this.deadline, this.#maxHoldDeadline) - now());
-  }
-
-  /** Throws Lost if another client may hold the lock. */
-  check() {
-    if (this.isOver()) throw this.signal.reason;
-  }
-
-  /**
-   * Returns the error Lost for work that has failed after the loss. The work's own error becomes its cause, unless the loss has
-   * caused that error, as with an aborted timer.
-   * @param {unknown} error
-   */
-  lossInsteadOf(error) {
-    const lost = this.signal.reason;
-    const causes = new Set();
-    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
-    if (!causes.has(lost)) lost.cause ??= error;
-    return lost;
-  }
-
-  /** Sets when the maximum hold time ends. @param {number} deadline */
-  endAt(deadline) {
-    this.#maxHoldDeadline = deadline;
-    const delayMs = deadline - now(); // beyond the range of timers, the periodic check of KeepAlives ends the hold
-    if (delayMs <= maxTimerMs) this.#maxHoldTimer = setTimeout(() => this.isOver(deadline), Math.max(0, delayMs)).unref();
-  }
-
-  /** Ends the hold for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
-  end(code, why) {
-    if (this.signal.aborted) return;
-    const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
-    const lost = transferred
-      ? new Lost("CLAIM_TRANSFERRED", `${this.name}: the leadership was transferred`)
-      : new Lost(code, `${this.name}: ${why}`);
-    clearTimeout(this.#maxHoldTimer);
-    this.core.keepAlives.remove(this);
-    this.core.monitor.remove(this);
-    if (this.token && !this.released && !this.hasWork) {
-      // The cluster keeps the place of a lost lock for this long at most. Until then, Client.close confirms the stop.
-      const keptMs = Math.min(this.sessionTtlMs + (this.fields.lockDelayMs ?? 0), maxTimerMs);
-      this.#forgetTimer = setTimeout(() => this.core.held.delete(this), keptMs).unref();
-    }
-    this.#ended.abort(lost);
-    const givenUp = this.released || transferred || code === "CLOSED";
-    if (this.token && !givenUp) this.#warnOfLoss();
-  }
-
-  #warnOfLoss() {
-    this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.signal.reason.message}`, "LOST");
-  }
-
-  /**
-   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the hold is over.
-   * @param {string} method @param {Record<string, unknown>} fields
-   */
-  write(method, fields) {
-    const { limits, monitor, transport } = this.core;
-    const written = this.#lastWrite.then(async () => {
-      this.check();
-      const sequence = this.nextSequence();
-      const body = { ...fields, session: this.session, sequence, acked: sequence - 1 };
-      try {
-        return await limits.requests.run(() => this.#sendWrite(method, body));
-      } catch (error) {
-        if (!hasCode(error, "NOT_HOLDER", "SESSION_NOT_FOUND")) throw error;
-        await keepingProcessAlive(monitor.verify(this, transport.timeoutMs())).catch(() => {}); // finds the reason
-        this.check();
-        throw error;
-      }
-    });
-    this.#lastWrite = written.catch(() => {});
-    return written;
-  }
-
-  /**
-   * Repeats a write until the session's deadline. A large write can outlast that deadline, so it gets a second period if the session
-   * was renewed meanwhile.
-   * @param {string} method @param {object} body
-   */
-  async #sendWrite(method, body) {
-    const transferMs = maxTransferMs(body);
-    const send = () => this.core.transport.retryUntil(method, body, this.deadline, undefined, transferMs);
-    try {
-      return await send();
-    } catch (error) {
-      if (!transferMs || !isRetryable(error) || this.isOver()) throw error;
-      return send();
-    }
-  }
-
-  /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
-  async writeKey(key, operation) {
-    const response = await this.write("Txn", { compares: [heldCompare(this)], success: [operation] });
-    if (response.succeeded) return response;
-    this.end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
-    throw this.signal.reason;
-  }
-
-  /** Makes close resign with a reason, unless the leadership was lost or given up. @param {string} reason */
-  resignWith(reason) {
-    if (this.released || (this.isOver() && !hasCode(this.signal.reason, "CLOSED"))) return;
-    this.#resignReason = reason;
-    this.needsRelease = true;
-  }
-
-  /**
-   * Releases the lock, and ends its session. For a lost lock, either request confirms that the work has stopped. If no node responds
-   * in time, the close goes on in the background. It never throws.
-   */
-  close() {
-    const lost = this.signal.aborted && !hasCode(this.signal.reason, "CLOSED");
-    const began = now();
-    return this.#closeWith(async () => {
-      const deadline = this.#closeDeadline(began, firstTimeoutMs);
-      if (lost && this.reasonUnknown) await this.#findReason((now() + deadline) / 2); // the rest is for the release
-      // A session that the holder has given up may still live, and its interrupted work must not count as released.
-      if (this.#isSessionOver() && !this.fields.lockDelayMs) this.needsRelease = false;
-      const empty = this.needsRelease ? await this.#sendRelease(lost, deadline) : this.transferring;
-      await this.#closeSession(empty, deadline);
-    });
-  }
-
-  /**
-   * Is close for a caller that never held the lock. If it was granted meanwhile, the next holder gets its predecessor's value.
-   * @param {boolean} [isOutage] The request has failed because no node responds, so the caller does not wait for its session again.
-   */
-  withdraw(isOutage) {
-    const began = now();
-    this.#isWithdrawn = true;
-    return this.#closeWith(async () => {
-      if (!this.wasSent) return; // as for most calls in an outage, whose withdrawals would delay the requests after it
-      if (this.session || !isOutage) await this.#sendWithdrawal(began);
-      else this.withdrawalPending = true;
-      if (this.withdrawalPending) this.core.cleanups.add(this);
-    });
-  }
-
-  /**
-   * Sends an unconfirmed release or withdrawal again. The nonce identifies the session, because a cluster that was recreated during
-   * the outage may have given the session's ID to another client.
-   * @param {(method: string, body: object) => Promise<any>} send
-   */
-  async repeatCleanup(send) {
-    const { session } = await send("OpenSession", this.openRequest ?? this.plainOpenRequest);
-    if (this.#isWithdrawn) {
-      await send("CancelClaim", cancellation(session, this.request?.sequence ?? 1)).catch((error) => {
-        if (isRetryable(error)) throw error;
-      });
-    }
-    await send("CloseSession", this.#closeRequest(session));
-  }
-
-  /** Reports whether the holder has lost its session, or has given the session up. */
-  #isSessionOver() {
-    return !this.#isWithdrawn && hasCode(this.signal.reason, "SESSION_OVER");
-  }
-
-  /** Returns the body of CloseSession. @param {string} session */
-  #closeRequest(session) {
-    return this.#isSessionOver() ? { session, reason: lostReason } : { session };
-  }
-
-  /** @param {() => Promise<void>} send Runs after the listeners of the signal. */
-  #closeWith(send) {
-    if (this.#closed) return this.#closed;
-    const { limits, releases } = this.core;
-    const sent = this.session || this.openRequest ? limits.releases.run(send) : Promise.resolve();
-    const closed = sent.finally(() => releases.delete(closed));
-    releases.add(closed);
-    this.#closed = closed;
-    clearTimeout(this.#forgetTimer);
-    this.core.held.delete(this);
-    this.end("NOT_HOLDER", "it was released");
-    return this.#closed;
-  }
-
-  /**
-   * Returns until when a caller waits: while the session lives, and while any node responds.
-   * @param {number} began @param {number} minMs
-   */
-  #closeDeadline(began, minMs) {
-    const sessionEnd = Math.max(this.deadline, minMs && now() + minMs);
-    return Math.min(sessionEnd, Math.max(began, this.core.transport.decidedAt) + silenceTimeoutMs);
-  }
-
-  /**
-   * Replaces NOT_HOLDER with the cluster's reason for the loss, and adds an operator's reason to SESSION_OVER, in the error that
-   * the release throws.
-   * @param {number} deadline
-   */
-  async #findReason(deadline) {
-    const { transport } = this.core;
-    if (hasCode(this.signal.reason, "SESSION_OVER")) {
-      const why = await this.readOperatorReason(Math.min(deadline, now() + transport.timeoutMs())).catch(() => undefined);
-      if (!why) return;
-      this.#replaceReason("SESSION_OVER", why);
-      this.#warnOfLoss();
-    } else if (hasCode(this.signal.reason, "NOT_HOLDER") && this.request) {
-      await transport.retryUntil(this.method, this.request, deadline).catch((error) => {
-        if (hasCodePrefix(error, "CLAIM_")) this.#replaceReason(error.code, error.details.message);
-      });
-    }
-  }
-
-  /** Says who has ended the session and why; undefined if no operator has. It throws if the history is late. @param {number} deadline */
-  async readOperatorReason(deadline) {
-    const method = this.kind === "locks" ? "LockHistory" : "ElectionHistory";
-    const { tenures = [] } = await this.core.transport.readHistory(method, { name: this.name, limit: 100 }, deadline);
-    const ended = tenures.find((/** @type {any} */ tenure) => tenure.token === String(this.token) && tenure.reason);
-    return ended && `its session was ended by an operator (${ended.by ?? ended.byIdentity ?? ""}): ${ended.reason}`;
-  }
-
-  /** Changes the error in place, because callers recognize the loss by its identity. @param {string} code @param {string} why */
-  #replaceReason(code, why) {
-    const { message, stack } = new Lost(code, `${this.name}: ${why}`);
-    Object.assign(this.signal.reason, { code, message, stack });
-  }
-
-  /**
-   * Releases the lock, and reports whether that succeeded. The request also confirms that the work has stopped, in case the lock
-   * was lost.
-   * @param {boolean} lost @param {number} deadline
-   */
-  async #sendRelease(lost, deadline) {
-    const send = (/** @type {string} */ name, fields = {}) => {
-      const body = { session: this.session, sequence: this.nextSequence(), name, token: this.token, ended: true, ...fields };
-      return this.core.transport.retryUntil(this.kind === "locks" ? "Release" : "Resign", body, deadline);
-    };
-    if (!lost) {
-      try {
-        await send(this.name, this.#resignReason ? { reason: this.#resignReason } : {});
-        return true;
-      } catch {
-        return false; // the end of the session frees the lock, after the full lock delay
-      }
-    }
-    // Below feature level 7, each lock has a delay of its own.
-    for (const name of this.names) await send(name).catch(() => {});
-    return false;
-  }
-
-  /** @param {number} began */
-  async #sendWithdrawal(began) {
-    const { transport } = this.core;
-    if (!this.session && this.openRequest) {
-      const opened = await transport.retryUntil("OpenSession", this.openRequest, this.#closeDeadline(began, 0)).catch((error) => {
-        this.withdrawalPending = isRetryable(error);
-      });
-      if (!opened) return;
-      this.session = opened.session;
-      this.request = { sequence: 1 }; // the aborted request may have acquired the lock
-    }
-    const deadline = this.#closeDeadline(began, firstTimeoutMs);
-    const claimSequence = this.request?.sequence;
-    if (claimSequence) {
-      const body = cancellation(this.session, claimSequence);
-      await transport.retryUntil("CancelClaim", body, deadline).catch((error) => this.#noteLeftBehind(error));
-    }
-    await this.#closeSession(!claimSequence, deadline);
-  }
-
-  /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
-  #noteLeftBehind(error) {
-    this.withdrawalPending = isRetryable(error);
-    this.leftBehind = isTransient(error) || Boolean(this.fields.atLeastMs && hasCodePrefix(error, "SESSION_"));
-  }
-
-  /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
-  describeLeftBehind() {
-    const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
-    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
-    const seconds = (this.sessionTtlMs + atLeastMs + lockDelayMs) / 1000;
-    return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
-  }
-
-  /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
-  async #closeSession(empty, deadline) {
-    const closed = this.core.transport
-      .retryUntil("CloseSession", this.#closeRequest(this.session), deadline)
-      .catch((error) => isRetryable(error) && this.core.cleanups.add(this))
-      .finally(() => closingSessions.delete(closed));
-    if (empty && !this.hasTemporaryKeys && closingSessions.size < maxRequests) closingSessions.add(closed);
-    else await closed;
-  }
-}
-
-// One keep-alive, with its copies to several nodes.
-
-
-/** Silence says nothing about a node while no node responds: the cluster may be electing a leader. @param {any} error */
-const isSilence = (error) => error.cause instanceof Abandoned;
-
-/** The state of one keep-alive. */
-class Round {
-  sentAt = now();
-  isOverdue = false;
-  /** The routes that have not responded yet. @type {Set<Route>} */
-  awaited = new Set();
-
-  /** @param {Route[]} routes @param {boolean} isFailover @param {object[]} holds */
-  constructor(routes, isFailover, holds) {
-    this.routes = routes;
-    this.isFailover = isFailover;
-    this.holds = holds;
-  }
-}
-
-/**
- * Sends a keep-alive on each route, and returns the first response, or else throws the error of the first route. In a failover, the
- * first response makes the client avoid the nodes that have not responded, or that it would try first. Each of them gets its place
- * back if it responds within the next second.
- * @param {Transport} transport @param {Round} round @param {object} body @param {number} timeoutMs
- * @param {() => boolean} isNeeded Reports whether a response could still extend a session. If not, the result is undefined.
- */
-async function sendKeepAlive(transport, round, body, timeoutMs, isNeeded) {
-  const { routes, awaited } = round;
-  const ranking = transport.routes();
-  let answered = false;
-  const stop = new AbortController();
-  const timer = setInterval(() => isNeeded() || stop.abort(), firstTimeoutMs).unref();
-  const copies = routes.map(async (route) => {
-    const options = { route, background: true, signal: stop.signal, harmless: isSilence };
-    const node = round.isFailover ? route : ranking[0];
-    awaited.add(node);
-    const response = await transport.attempt("KeepAlive", body, timeoutMs, options).finally(() => awaited.delete(node));
-    if (awaited.size && !answered) timer.refresh();
-    const ahead = ranking.slice(0, Math.max(0, ranking.findIndex(({ key }) => key === node.key)));
-    if (round.isFailover || round.isOverdue) transport.prefer(node, answered ? [] : [...ahead, ...awaited]);
-    answered = true;
-    return response;
-  });
-  Promise.allSettled(copies).then(() => clearInterval(timer));
-  try {
-    return await Promise.any(copies);
-  } catch (/** @type {any} */ failures) {
-    if (stop.signal.aborted) return undefined;
-    throw failures.errors[0];
-  }
-}
-
-// The idle connection to another node, with which a holder needs no TLS handshake to survive a failover.
-
-
-const standbyDelayMs = 3_000; // before a standby is opened, on average
-const maxStandbyDelayMs = 300_000; // to which that delay grows while no standby can be opened, or none lasts
-const standbyCheckMs = 30_000; // between checks, which is less than the idle timeouts of nodes and of common load balancers
-
-/**
- * Only a keep-alive takes the standby, which then becomes an ordinary connection.
- * HTTP responses do not name their node. Behind a load balancer, the standby may therefore lead to the node that is in use.
- */
-class Standby {
-  /** When a keep-alive was last acknowledged. */
-  acknowledgedAt = -Infinity;
-  #transport;
-  /** @type {Route | undefined} */
-  #route; // has the connection; undefined during a check
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #timer; // starts the next maintenance; undefined until a keep-alive is acknowledged
-  #closing = new AbortController();
-  #delayMs = standbyDelayMs;
-  #failures = 0; // of attempts in a row, each of which goes to the next node
-
-  /** @param {Transport} transport */
-  constructor(transport) {
-    this.#transport = transport;
-  }
-
-  /** Reports whether the node in use has failed since the last keep-alive, or requests now go to the standby's node. */
-  isNeeded() {
-    if (!this.#route) return false;
-    const [best, second] = this.#transport.routes();
-    return this.#transport.nodeFailedAt > this.acknowledgedAt || (Boolean(second) && best.key === this.#route.key);
-  }
-
-  /** Records that a session was renewed. Short calls never get that far. @param {boolean} hasSessions */
-  acknowledge(hasSessions) {
-    this.acknowledgedAt = now();
-    if (hasSessions && !this.#timer) this.#openLater();
-  }
-
-  /** Returns the route with the standby connection, if there is one. */
-  take() {
-    const route = this.#route;
-    if (route) this.#forget();
-    return route;
-  }
-
-  /** Does without a standby until the next keep-alive is acknowledged. */
-  close() {
-    this.#route?.standby?.socket.destroy();
-    this.#forget();
-    this.#closing.abort();
-    this.#closing = new AbortController();
-    this.#delayMs = standbyDelayMs;
-  }
-
-  /** Opens, checks or replaces the standby. */
-  async maintain() {
-    const { signal } = this.#closing;
-    const route = this.#route ?? this.#chooseRoute();
-    const old = route.standby;
-    this.#route = undefined;
-    const connection = await this.#transport.checkStandby(route, old, signal).catch(() => undefined);
-    if (connection !== old) old?.socket.destroy();
-    if (signal.aborted) return void connection?.socket.destroy();
-    this.#failures = connection ? 0 : this.#failures + 1;
-    if (!connection) return this.#openLater();
-    if (connection === old) this.#delayMs = standbyDelayMs;
-    else connection.socket.once("close", () => this.#route?.standby === connection && this.#openLater());
-    this.#route = Object.assign(route, { standby: connection });
-    this.#schedule(standbyCheckMs);
-  }
-
-  #chooseRoute() {
-    const [best, ...rest] = this.#transport.routes();
-    const others = rest.filter(({ key }) => key !== best.key);
-    return others[this.#failures % others.length] ?? best; // a single address may be a load balancer
-  }
-
-  #openLater() {
-    this.#route = undefined;
-    this.#schedule(this.#delayMs * (0.25 + 1.5 * Math.random()));
-    this.#delayMs = Math.min(1.5 * this.#delayMs, maxStandbyDelayMs);
-  }
-
-  /** @param {number} delayMs */
-  #schedule(delayMs) {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.maintain(), delayMs).unref();
-  }
-
-  #forget() {
-    clearTimeout(this.#timer);
-    this.#route = undefined;
-    this.#timer = undefined;
-  }
-}
-
-// The renewal of sessions.
-
-
-const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
-const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
-const maxCopies = 7; // of one keep-alive
-const maxOverdueRounds = 64; // that are remembered
-const maxOpeningCopies = 2; // for a session that is being opened, because each of those has keep-alives of its own
-
-/**
- * Returns the result of a promise, or undefined after a time.
- * @template T @param {Promise<T>} promise @param {number} ms @param {boolean} background
- */
-async function resultWithin(promise, ms, background) {
-  const decided = new AbortController();
-  try {
-    return await Promise.race([promise, pause(ms, decided.signal, background)]);
-  } finally {
-    decided.abort();
-  }
-}
-
-/**
- * Keeps the sessions of a client alive, with few requests however many sessions there are. A keep-alive and the monitor's probe take
- * turns, so that they need only one connection.
- */
-class KeepAlives {
-  #transport;
-  #monitor;
-  #number = 0; // of the last keep-alive
-  #failing = false; // a keep-alive has failed or is overdue, and none was acknowledged since
-  /** @type {Round[]} */
-  #overdue = []; // the recent ones since the last acknowledgement
-  #renewalBeganAt = -Infinity; // of the last keep-alive
-  /** @type {Map<number, Set<Hold>>} */
-  #groups = new Map(); // by TTL, with a loop each
-
-  /** @param {Transport} transport @param {Monitor} monitor */
-  constructor(transport, monitor) {
-    this.#transport = transport;
-    this.#monitor = monitor;
-    this.standby = new Standby(transport);
-  }
-
-  /** @param {Hold} hold */
-  add(hold) {
-    const running = this.#groups.get(hold.ttlMs);
-    const group = (running ?? new Set()).add(hold);
-    this.#groups.set(hold.ttlMs, group);
-    if (!running) this.#run(hold.ttlMs, group);
-  }
-
-  /** @param {Hold} hold */
-  remove(hold) {
-    this.#groups.get(hold.ttlMs)?.delete(hold);
-  }
-
-  /**
-   * Reports whether a probe must leave the connection to a keep-alive. In a failover, a probe that times out would close it.
-   * @param {number} dueAt When the probe became due.
-   */
-  delaysProbe(dueAt) {
-    const { acknowledgedAt } = this.standby;
-    const beganAt = Math.max(this.#renewalBeganAt, this.standby.isNeeded() ? this.#transport.nodeFailedAt : -Infinity);
-    return acknowledgedAt < Math.min(dueAt, beganAt) && now() < beganAt + probeIntervalMs;
-  }
-
-  /**
-   * Sends one keep-alive for sessions of the same TTL: to the best node, and after a failure to the standby, and then to the others.
-   * false: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
-   * @param {Hold[]} holds @param {boolean} background It is false while a caller waits for its session to open.
-   */
-  async renew(holds, background) {
-    const [{ ttlMs }] = holds;
-    const transport = this.#transport;
-    let overdueMs = Math.min(ttlMs / 3, Math.max(ttlMs / 6, 2 * transport.latencyMs));
-    const { probing } = this.#monitor;
-    const dueAt = now();
-    this.#renewalBeganAt = dueAt;
-    if (probing && !this.#failing) {
-      const ended = await resultWithin(probing, overdueMs, background);
-      if (!ended || transport.nodeFailedAt > dueAt) this.#beginFailover(); // the probe has used up the time of a first keep-alive
-    }
-    const standby = this.#failing || this.standby.isNeeded() ? this.standby.take() : undefined;
-    if (standby) {
-      // The standby has half of the remaining time, or less if it may lead to the same node.
-      const leftMs = Math.min(...holds.map(({ deadline }) => deadline)) - now();
-      overdueMs = Math.min(leftMs / 2, transport.routes().length > 1 ? probeIntervalMs : firstTimeoutMs);
-      this.#failing = true;
-    }
-    let routes = [standby ?? transport.bestRoute()];
-    if (this.#failing && !standby) routes = this.#failoverRoutes(holds[0]).slice(0, background ? maxCopies : maxOpeningCopies);
-    const round = new Round(routes, this.#failing, holds);
-    this.#renewalBeganAt = round.sentAt;
-    try {
-      if (await resultWithin(this.#send(holds, round), overdueMs, background)) return true;
-      round.isOverdue = true;
-      this.#overdue = [...this.#overdue.slice(-maxOverdueRounds), round];
-      if (!round.isFailover) this.#beginFailover(); // otherwise the failover goes on, unless a late response has ended it
-    } catch (/** @type {any} */ error) {
-      this.#failing = !isOverloaded(error);
-      if (!isTransient(error)) for (const hold of holds) hold.end(error.code, error.details?.message ?? error.message);
-      await pause(jitter(Math.min(1000, ttlMs / 20)), undefined, background);
-    }
-    return false;
-  }
-
-  #beginFailover() {
-    if (!this.#failing) this.#transport.giveUpConnections();
-    this.#failing = true;
-  }
-
-  /** Returns the nodes that have no recent keep-alive of a session in progress. Another one would only add load. @param {Hold} hold */
-  #failoverRoutes(hold) {
-    const since = now() - Math.min(hold.ttlMs / 2, silenceTimeoutMs);
-    const recent = this.#overdue.filter(({ sentAt, holds }) => sentAt > since && holds.includes(hold));
-    const awaited = new Set(recent.flatMap((round) => [...round.awaited].map(({ key }) => key)));
-    const routes = this.#transport.routes();
-    const others = routes.filter(({ key }) => !awaited.has(key));
-    if (!this.#transport.mayBeBalanced()) return others.length ? others : routes.slice(0, 1);
-    return [Object.assign(new Route(routes[0].endpoint), { searches: true }), ...(routes.length > 1 ? others : [])];
-  }
-
-  /** Reports whether a node has responded while a session needed the response. @param {Hold[]} holds @param {Round} round */
-  async #send(holds, round) {
-    const sent = now();
-    const number = ++this.#number;
-    const body = { sessions: holds.map(({ session }) => ({ session, number })) };
-    const timeoutMs = Math.min(holds[0].ttlMs * safeFraction, pollSilenceMs);
-    const isNeeded = () => holds.some((hold) => !hold.isOver() && hold.renewedAt < sent);
-    const response = await sendKeepAlive(this.#transport, round, body, timeoutMs, isNeeded);
-    if (!response) return false;
-    this.#failing = false;
-    this.#overdue = [];
-    this.standby.acknowledge(this.#groups.size > 0);
-    const renewed = new Set(response.alive?.map((/** @type {any} */ entry) => entry.session));
-    const lost = new Set(response.lost); // the cluster has not extended the time that these holders have to stop
-    for (const hold of holds) {
-      if (lost.has(hold.session)) this.#monitor.reportGrantEnd(hold);
-      else if (renewed.has(hold.session)) this.#extend(hold, sent);
-      else this.#monitor.reportSessionEnd(hold);
-      if (hold.endReport) this.remove(hold);
-    }
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key];
+    if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
+    this.#secrets = secrets;
+    const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
+    this.engineSettings = this.needsCallerThread ? settings : JSON.stringify(settings, replaceBytes);
     return true;
   }
-
-  /** @param {Hold} hold @param {number} sent When the keep-alive was sent that the cluster has acknowledged. */
-  #extend(hold, sent) {
-    if (hold.isOver() || sent < hold.renewedAt) return; // a response after the deadline does not bring the lock back
-    hold.renewedAt = sent;
-    hold.deadline = sent + hold.ttlMs * safeFraction;
-    this.#monitor.refreshPoll(hold);
-  }
-
-  /** @param {number} ttlMs @param {Set<Hold>} group */
-  async #run(ttlMs, group) {
-    const tickMs = Math.min(1000, ttlMs / 20); // a longer timer would stand still while the machine is suspended
-    const deadlines = setInterval(() => {
-      const time = now();
-      for (const hold of group) hold.isOver(time); // which ends a hold after its deadline
-    }, tickMs).unref();
-    while (group.size) {
-      const holds = [...group].sort((a, b) => a.deadline - b.deadline);
-      const dueMs = holds[0].deadline - ttlMs * (safeFraction - 1 / 3) - now(); // a third of the TTL after the last one was sent
-      if (dueMs > 0 && !(this.standby.isNeeded() && ttlMs === Math.min(...this.#groups.keys()))) {
-        await pause(Math.min(dueMs, 2 * tickMs), undefined, true);
-        continue;
-      }
-      const batches = [];
-      while (holds.length) batches.push(this.renew(holds.splice(0, maxKeepAlives), true));
-      await Promise.all(batches);
-    }
-    clearInterval(deadlines);
-    this.#groups.delete(ttlMs);
-    if (!this.#groups.size) this.standby.close();
-  }
 }
 
-// How a holder learns that the cluster has ended its lock.
+// The clock of all deadlines, and the lengths of pauses.
 
 
-const pollDelayMs = 100; // for which a holder has no long poll, because most holds are shorter
-const pollLingerMs = 1_000; // for which a long poll outlives its hold: the release answers it, which saves the connection
-const maxLockPolls = 16; // locks with a long poll; the others are checked in batches, if the client is permitted to
-const batchIntervalMs = 1_000; // between the checks of holders without a long poll
-const maxSingleProbes = 32; // holders that are checked one by one; more are checked in batches, if the client is permitted to
-const maxCompares = 128; // in one transaction, as the cluster allows
-const minRepollMs = 3_000; // before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
-const maxRepollMs = 12_000;
-const yieldMs = 100; // after which a probe that waits for a keep-alive looks again
+const fineUptimeStepMs = 10;
+const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
+const maxReadingAgeMs = 100;
+const wallClockNoiseMs = 2;
 
 /**
- * Watches the locks of a client. A long poll reports a loss at once, and holders without one are checked each second. Every
- * 3 s, linearizable reads check that the node has a quorum and that all locks are held, whatever the long polls deliver.
+ * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
+ * @param {() => number} monotonicNow
  */
-class Monitor {
-  /** Resolves with true when the first request of the current probe ends. @type {Promise<boolean> | undefined} */
-  probing;
-  #transport;
-  #limits;
-  #expiry;
-  #mustYield;
-  /** @type {Set<Hold>} */
-  #holds = new Set(); // with the waiters
-  /** @type {Map<Hold, ReturnType<typeof setTimeout>>} */
-  #young = new Map(); // the holders whose long poll is not due yet
-  /** @type {Map<Hold, Exchange>} */
-  #polls = new Map(); // of holders
-  #lockPolls = 0; // how many of these polls are not for elections
-  #running = false;
-  #mayBatch = true; // the client may check many tokens in one transaction
+function readClocks(monotonicNow) {
+  const beforeMs = monotonicNow();
+  const uptimeMs = os.uptime() * 1000;
+  const wallMs = Date.now();
+  return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
+}
 
-  /**
-   * @param {Transport} transport @param {Limits} limits @param {CredentialExpiry} expiry
-   * @param {(dueAt: number) => boolean} mustYield Reports whether a probe must wait for a keep-alive.
-   */
-  constructor(transport, limits, expiry, mustYield) {
-    this.#mustYield = mustYield;
-    this.#transport = transport;
-    this.#limits = limits;
-    this.#expiry = expiry;
+/**
+ * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
+ * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
+ */
+class SuspendAwareClock {
+  /** By how much the suspensions may have been rounded up in total. */
+  errorMs = 0;
+  #monotonicNow;
+  #last;
+  #baseline; // the first reading after the last suspension
+  #offsetMs;
+  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
+
+  /** @param {() => number} monotonicNow */
+  constructor(monotonicNow) {
+    this.#monotonicNow = monotonicNow;
+    this.#last = readClocks(monotonicNow);
+    this.#baseline = this.#last;
+    this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
 
-  /** @param {Hold} hold */
-  add(hold) {
-    this.#holds.add(hold);
-    if (!this.#running) this.#run();
+  now() {
+    const monotonicMs = this.#monotonicNow();
+    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+    const ageMs = monotonicMs - this.#last.afterMs;
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    return monotonicMs + this.#offsetMs;
   }
 
-  /** @param {Hold} hold */
-  granted(hold) {
-    if (hold.signal.aborted) return;
-    const startPoll = () => {
-      this.#young.delete(hold);
-      this.refreshPoll(hold);
-    };
-    this.#young.set(hold, setTimeout(startPoll, pollDelayMs).unref());
-  }
-
-  /** @param {Hold} hold */
-  remove(hold) {
-    this.#holds.delete(hold);
-    clearTimeout(this.#young.get(hold));
-    this.#young.delete(hold);
-    const exchange = this.#polls.get(hold);
-    if (exchange) setTimeout(() => exchange.abandon(), pollLingerMs).unref();
-  }
-
-  /** Ends the long polls that have outlived their holds. */
-  abandonPolls() {
-    for (const exchange of this.#polls.values()) exchange.abandon();
-  }
-
-  /** Moves a long poll to the node that the client's other requests go to. A holder that has none may start one. @param {Hold} hold */
-  refreshPoll(hold) {
-    this.#transport.movePoll(this.#polls.get(hold) ?? hold.exchange);
-    if (!this.#lacksPoll(hold)) return;
-    const isLock = hold.kind === "locks";
-    if (isLock && this.#mayBatch && this.#lockPolls >= maxLockPolls) return;
-    const admitted = this.#limits.tryStartOptionalPoll();
-    if (!admitted) return;
-    const exchange = new Exchange(undefined, true);
-    this.#polls.set(hold, exchange);
-    if (isLock) this.#lockPolls++;
-    this.#poll(hold, exchange)
-      .catch(() => {}) // after an error, the next probe or keep-alive starts it again
-      .finally(() => {
-        this.#polls.delete(hold);
-        if (isLock) this.#lockPolls--;
-        this.#limits.endOptionalPoll();
-      });
-  }
-
-  /** @param {Hold} hold */
-  #lacksPoll(hold) {
-    return hold.token > 0 && this.#holds.has(hold) && !this.#young.has(hold) && !this.#polls.has(hold);
-  }
-
-  /**
-   * Reads whether a lock is still held, and ends the hold if not. It throws if no node with a quorum responds.
-   * @param {Hold} hold @param {number} timeoutMs
-   */
-  async verify(hold, timeoutMs) {
-    const { token } = hold;
-    let held;
-    try {
-      const { session } = await this.#transport.probe("ShowSession", { session: hold.session }, timeoutMs); // needs no permission
-      held = (session[hold.kind] ?? []).includes(hold.name);
-    } catch (error) {
-      if (isTransient(error)) throw error;
-      if (token && hasCodePrefix(error, "SESSION_")) return this.reportSessionEnd(hold);
-    }
-    if (!token || held) return;
-    try {
-      await this.#endWithReason(hold, timeoutMs);
-    } catch (error) {
-      hold.reasonUnknown = isRetryable(error) && !isOverloaded(error);
-      throw error;
-    } finally {
-      if (held === false) hold.end("NOT_HOLDER", "another may hold it"); // also if the request for the reason was rejected
-    }
-  }
-
-  /**
-   * Ends a hold whose session the cluster no longer knows. Before its deadline, only an operator can have ended the session, so the
-   * holder gets that operator's name and reason if the history responds quickly.
-   * @param {Hold} hold
-   */
-  reportSessionEnd(hold) {
-    return this.#endAfterLookup(hold, "SESSION_OVER", "the cluster has ended the session", async (timeoutMs) => {
-      const why = await hold.readOperatorReason(now() + timeoutMs);
-      hold.reasonUnknown = false;
-      if (why) hold.end("SESSION_OVER", why);
-    });
-  }
-
-  /** Ends a hold whose grant the cluster has taken away, although its session lives. @param {Hold} hold */
-  reportGrantEnd(hold) {
-    return this.#endAfterLookup(hold, "NOT_HOLDER", "another may hold it", async (timeoutMs) => {
-      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal).catch((error) => {
-        if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      });
-    });
-  }
-
-  /**
-   * Ends a hold, unless a short lookup has ended it with a better reason. A poll, a probe and a keep-alive may all notice the end.
-   * @param {Hold} hold @param {string} code @param {string} why @param {(timeoutMs: number) => Promise<void>} endWithReason
-   */
-  #endAfterLookup(hold, code, why, endWithReason) {
-    const { releases } = this.#limits;
-    const end = async () => {
-      this.remove(hold);
-      hold.reasonUnknown = !hold.isOver();
-      if (hold.token && hold.reasonUnknown && releases.tryEnter()) {
-        await endWithReason(Math.min(hold.ttlMs / 6, this.#transport.timeoutMs())).catch(() => {}); // the release asks again
-        releases.leave();
-      }
-      hold.end(code, why);
-    };
-    hold.endReport ??= end();
-    return hold.endReport;
-  }
-
-  async #run() {
-    this.#running = true;
-    let dueMs = batchIntervalMs;
-    let probeAt = now() + probeIntervalMs; // when all holds are checked next
-    let failures = 0;
-    let first = 0; // the index of the hold that such a check begins with
-    for (;;) {
-      await pause(dueMs, undefined, true);
-      const dueAt = now();
-      while (this.#mustYield(dueAt)) await pause(yieldMs, undefined, true);
-      if (!this.#holds.size) break;
-      const began = now();
-      const timeoutMs = Math.min(2 * this.#transport.timeoutMs(failures), maxProbeTimeoutMs); // outlasts an election
-      try {
-        if (began >= probeAt - batchIntervalMs / 2) {
-          await this.#probeAll(first, timeoutMs);
-          probeAt = began + probeIntervalMs;
-        } else if (this.#mayBatch) {
-          await this.#verifyUnpolled(timeoutMs);
-        }
-        dueMs = Math.max(0, began + batchIntervalMs - now());
-        failures = 0;
-      } catch (error) {
-        this.#mayBatch &&= isTransient(error); // a batch needs permission to observe both locks and elections
-        probeAt = began;
-        failures = isOverloaded(error) ? 0 : failures + 1;
-        dueMs = isOverloaded(error) ? probeIntervalMs : retryPauseMs(failures);
-        if (isOverloaded(error)) first = Math.floor(Math.random() * this.#holds.size); // so that every holder gets its turn
-      }
-    }
-    this.#running = false;
-  }
-
-  /** @param {number} first @param {number} timeoutMs */
-  async #probeAll(first, timeoutMs) {
-    const all = [...this.#holds];
-    const held = [...all.slice(first), ...all.slice(0, first)].filter((hold) => hold.token);
-    const verified = this.verify(held[0] ?? all[0], timeoutMs);
-    this.probing = Promise.allSettled([verified]).then(() => {
-      this.probing = undefined;
-      return true;
-    });
-    await verified;
-    for (const hold of this.#holds) this.refreshPoll(hold);
-    const size = this.#mayBatch && held.length > maxSingleProbes ? maxCompares : 1;
-    for (let i = 1; i < held.length; i += size) await this.#verifyBatch(held.slice(i, i + size), timeoutMs);
-    await this.#expiry.check((held[0] ?? all[0]).name).catch(() => {});
-  }
-
-  /** @param {number} timeoutMs */
-  async #verifyUnpolled(timeoutMs) {
-    const holds = [...this.#holds].filter((hold) => this.#lacksPoll(hold));
-    for (let i = 0; i < holds.length; i += maxCompares) await this.#verifyBatch(holds.slice(i, i + maxCompares), timeoutMs, 0);
-  }
-
-  /**
-   * Ends the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones.
-   * @param {Hold[]} holds @param {number} timeoutMs
-   * @param {number} [maxSingles] Up to this many holds are checked one by one.
-   */
-  async #verifyBatch(holds, timeoutMs, maxSingles = 4) {
-    const held = holds.filter((hold) => !hold.signal.aborted);
-    if (held.length <= maxSingles) {
-      for (const hold of held) await this.verify(hold, timeoutMs);
-      return;
-    }
-    const { succeeded } = await this.#transport.probe("Txn", { compares: held.map(heldCompare) }, timeoutMs);
-    if (succeeded) return;
-    const half = held.length >> 1;
-    await this.#verifyBatch(held.slice(0, half), timeoutMs);
-    await this.#verifyBatch(held.slice(half), timeoutMs);
-  }
-
-  /** Follows a lock with long polls until the holder is no longer among its holders. @param {Hold} hold @param {Exchange} exchange */
-  async #poll(hold, exchange) {
-    const { signal } = hold;
-    while (!signal.aborted) {
-      const path = `${pathOf(hold.kind, hold.name)}?after=${hold.revision}`;
-      const shown = await this.#transport.poll(path, undefined, pollSilenceMs, exchange).catch((error) => {
-        if (isRetryable(error)) return undefined;
-        if (!hasCode(error, "LOCK_NOT_FOUND", "NOT_FOUND")) throw error;
-        return { lock: {} };
-      });
-      if (!shown) await pause(minRepollMs + Math.random() * (maxRepollMs - minRepollMs), signal, true);
-      if (!shown || signal.aborted) continue;
-      /** @type {{ token?: string }[]} */
-      const holders = shown.lock ? (shown.lock.holders ?? []) : [shown.election.leader ?? {}];
-      if (!holders.some(({ token }) => token === String(hold.token))) return this.#endWithReason(hold, this.#transport.timeoutMs());
-      hold.revision = shown.revision;
-      await pause(5 * holders.length, signal, true); // many may hold it, and come and go
-    }
-  }
-
-  /**
-   * Repeats the claim, whose response says how it has ended. It throws if no node with a quorum responds.
-   * @param {Hold} hold @param {number} timeoutMs
-   */
-  async #endWithReason(hold, timeoutMs) {
-    try {
-      await this.#transport.probe(hold.method, hold.request, timeoutMs, hold.signal);
-    } catch (/** @type {any} */ error) {
-      if (hold.signal.aborted) return;
-      if (hasCodePrefix(error, "CLAIM_")) hold.end(error.code, error.details.message);
-      else if (hasCodePrefix(error, "SESSION_")) await this.reportSessionEnd(hold);
-      else if (isTransient(error)) throw error;
-    }
+  /** @param {ReturnType<typeof readClocks>} reading */
+  #countSuspension(reading) {
+    const baseline = this.#baseline;
+    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
+    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
+    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
+    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
+    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
+    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
+    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
+    this.#last = reading;
+    if (minMs <= 0 && !mayBeHidden) return;
+    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
+    this.errorMs += minMs > 0 ? maxMs - minMs : Math.min(jumpMs, maxMs);
+    this.#baseline = reading;
   }
 }
+
+const unfrozenNow = perfHooks.performance.now.bind(perfHooks.performance); // a test that freezes the clock later does not affect it
+const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+const now = () => clock.now();
+
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
 
 // Reports the errors that a call retries, which its caller never sees.
 
@@ -3306,105 +772,2295 @@ class RetryLog {
   }
 }
 
-// The parts that the locks, jobs and watches of one client share, and how they are closed.
+/** The engine, as the body of a function of require and exports. @type {string} */
+const engineText = `'use strict';
+
+Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
+
+const node_os = require('node:os');
+const node_perf_hooks = require('node:perf_hooks');
+const node_timers = require('node:timers');
+const node_net = require('node:net');
+const node_tls = require('node:tls');
+const node_crypto = require('node:crypto');
+const node_fs = require('node:fs');
+const node_util = require('node:util');
+const node_dns = require('node:dns');
+require('node:path');
+
+// The clock of all deadlines, and the lengths of pauses.
 
 
-const closeGraceMs = 1_000; // for which close waits for the functions that run under locks
-const debug = node_util.debuglog("conch");
+const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
 
-/** The private state of a Client. */
-class Core {
-  /** Until when sessions open without their claims, because a node has rejected the combination. */
-  separateClaimsUntil = -Infinity;
-  /** When a watch last gave up on a history that did not respond. */
-  historyFailedAt = -Infinity;
-  /** The holds that were granted, and that the cluster may keep until their release. @type {Set<Hold>} */
-  held = new Set();
-  /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
-  acquisitions = new Set();
-  /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
-  releases = new Set();
-  /** @type {Set<Promise<unknown>>} */
-  #calls = new Set();
-  #closing = new AbortController();
-  #logger;
+const fineUptimeStepMs = 10;
+const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
+const maxReadingAgeMs = 100;
+const wallClockNoiseMs = 2;
+const minRetryPauseMs = 100; // the longest pause after a first failure
+const maxRetryPauseMs = 500;
 
-  /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
-  constructor(endpoints, options = {}) {
-    const config = new Config(endpoints, options);
-    this.#logger = config.logger;
-    /** Aborts when the client is closed. */
-    this.signal = this.#closing.signal;
-    this.limits = new Limits();
-    this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
-    this.cleanups = new Cleanups(this.transport, this.signal);
-    const expiry = new CredentialExpiry(config, this.transport, (message) => this.warn(message, "CREDENTIAL_EXPIRES"));
-    /** @type {Monitor} */
-    this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
-    this.keepAlives = new KeepAlives(this.transport, this.monitor);
-    /** All watches share one rate limit, because they share the credential. */
-    this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
+/**
+ * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
+ * @param {() => number} monotonicNow
+ */
+function readClocks(monotonicNow) {
+  const beforeMs = monotonicNow();
+  const uptimeMs = node_os.uptime() * 1000;
+  const wallMs = Date.now();
+  return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
+}
+
+/**
+ * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
+ * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
+ */
+class SuspendAwareClock {
+  /** By how much the suspensions may have been rounded up in total. */
+  errorMs = 0;
+  #monotonicNow;
+  #last;
+  #baseline; // the first reading after the last suspension
+  #offsetMs;
+  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
+
+  /** @param {() => number} monotonicNow */
+  constructor(monotonicNow) {
+    this.#monotonicNow = monotonicNow;
+    this.#last = readClocks(monotonicNow);
+    this.#baseline = this.#last;
+    this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
 
-  /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
-  newRetryLog(code) {
-    return new RetryLog((message) => this.warn(message, code));
+  now() {
+    const monotonicMs = this.#monotonicNow();
+    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+    const ageMs = monotonicMs - this.#last.afterMs;
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    return monotonicMs + this.#offsetMs;
   }
 
-  /** Writes a warning to the application's logger, or else emits a process warning. @param {string} message @param {string} code */
-  warn(message, code) {
-    if (this.#logger) this.log("warn", message);
-    else warn(message, code);
+  /** @param {ReturnType<typeof readClocks>} reading */
+  #countSuspension(reading) {
+    const baseline = this.#baseline;
+    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
+    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
+    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
+    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
+    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
+    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
+    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
+    this.#last = reading;
+    if (minMs <= 0 && !mayBeHidden) return;
+    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
+    this.errorMs += minMs > 0 ? maxMs - minMs : Math.min(jumpMs, maxMs);
+    this.#baseline = reading;
+  }
+}
+
+const unfrozenNow = node_perf_hooks.performance.now.bind(node_perf_hooks.performance); // a test that freezes the clock later does not affect it
+const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+const now = () => clock.now();
+
+/** Returns by how much the clock may have overstated suspensions. */
+const suspensionErrorMs = () => clock.errorMs;
+
+/** Returns a random time between half of the given time and all of it. @param {number} ms */
+const jitter = (ms) => (ms * (1 + Math.random())) / 2;
+
+/** Returns the pause after a number of failures in a row. Clients that fail together retry at different times. @param {number} failures */
+const retryPauseMs = (failures) => jitter(Math.min(minRetryPauseMs * failures, maxRetryPauseMs));
+
+// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
+
+/** The reason with which a holder closes a session that it has lost, or given up. */
+const lostReason = "lost";
+
+// What the engine does for one caller.
+
+
+const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
+const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+
+/**
+ * A task has at most one request in flight, and computes that request from its state. So nothing is queued for a retry: after a
+ * retryable error or a change of the link, the dispatcher asks the task again.
+ * @abstract
+ */
+class Task {
+  beganAt = now();
+  /** The ID of the request in flight, or of the open watch; otherwise 0. The dispatcher owns this and the next two fields. */
+  requestID = 0;
+  /** The retryable errors in a row. */
+  failures = 0;
+  /** The last of these errors. @type {Failure | undefined} */
+  lastError;
+  /** A second copy of the request is harmless. */
+  isRepeatable = true;
+
+  /** @param {Engine} engine @param {Command} command */
+  constructor(engine, { id, client }) {
+    this.engine = engine;
+    this.id = id;
+    /** Identifies the Client, because clients with equal settings share an engine. @type {number} */
+    this.client = client;
   }
 
-  /** @param {"info" | "warn"} level @param {string} message */
-  log(level, message) {
-    debug("%s", message);
-    try {
-      this.#logger?.[level](`conch: ${message}`);
-    } catch {
-      // A faulty logger must not keep a holder from learning of its loss.
+  /** Returns what the task needs from a link, if anything. @param {Link} _link @returns {Request | undefined} */
+  nextRequest(_link) {
+    throw new Error("not implemented");
+  }
+
+  /** Handles a successful response. @param {string} _operation @param {Message} _result @param {Link} _link @param {number} _time */
+  receive(_operation, _result, _link, _time) {
+    throw new Error("not implemented");
+  }
+
+  /** Handles an error that a retry would not change. @param {string} _operation @param {Failure} failure */
+  receiveError(_operation, failure) {
+    this.fail(failure);
+  }
+
+  /** Is called when the link is gone. @param {boolean} _wasUnsent It has taken a request along that no node has received. */
+  detach(_wasUnsent) {}
+
+  /** Lets another engine continue the task. @param {Engine} engine */
+  moveTo(engine) {
+    this.engine = engine;
+    this.detach(false);
+  }
+
+  /** Is called when the cluster rejects the client's credential or cell. @param {Failure} failure */
+  reject(failure) {
+    this.fail(failure);
+  }
+
+  /** Applies the task's timeouts, and returns when the next one is due. @param {number} time */
+  expire(time) {
+    return this.failWithoutService(time, leaderlessTimeoutMs);
+  }
+
+  /** Ends the task with an error. @param {Failure} failure */
+  fail(failure) {
+    this.finish("failed", { failure });
+  }
+
+  /** Fails if no node responds for 5 s, or none decides requests for a time. @param {number} time @param {number} timeoutMs */
+  failWithoutService(time, timeoutMs) {
+    const { router, dispatcher, resumedAt } = this.engine;
+    const since = Math.max(this.beganAt, resumedAt);
+    const silentAt = Math.max(since, router.heardAt) + silenceTimeoutMs;
+    const undecidedAt = (this.lastError ? since : Math.max(since, dispatcher.decidedAt)) + timeoutMs;
+    if (time < Math.min(silentAt, undecidedAt)) return Math.min(silentAt, undecidedAt);
+    const nodeError = time < silentAt ? (router.nodeError ?? this.lastError) : undefined;
+    this.fail(nodeError ?? router.describeOutage());
+    return time;
+  }
+
+  /** Tells the caller something. @param {string} type @param {Message} [fields] */
+  emit(type, fields) {
+    this.engine.host.emit({ id: this.id, type, ...fields });
+  }
+
+  /** Ends the task with its last event. @param {string} type @param {Message} [fields] */
+  finish(type, fields) {
+    this.emit(type, { ...fields, last: true });
+    this.engine.remove(this);
+  }
+}
+
+/** One request without a session. */
+class Call extends Task {
+  #operation;
+  #body;
+
+  /** @param {Engine} engine @param {Command} command */
+  constructor(engine, command) {
+    super(engine, command);
+    this.#operation = command.operation;
+    this.#body = command.body;
+    this.isRepeatable = command.operation !== "resizeSemaphore"; // a late copy could undo a later resize
+  }
+
+  /** @returns {Request} */
+  nextRequest() {
+    const { calledUnixMs } = this.#body; // a plan needs the caller's clock at the time of sending
+    return [this.#operation, calledUnixMs ? { ...this.#body, calledUnixMs: Math.floor(calledUnixMs + now() - this.beganAt) } : this.#body];
+  }
+
+  /** @param {string} _operation @param {Message} result */
+  receive(_operation, result) {
+    this.finish("result", { result });
+  }
+
+  /** @param {Failure} failure */
+  fail(failure) {
+    super.fail(this.requestID && !this.isRepeatable ? { code: "UNKNOWN_OUTCOME", message: failure.message } : failure);
+  }
+}
+
+// The end of a session: find it again if necessary, cancel or release its claim, and close it.
+
+
+const claimSequence = 1; // of a session's only claim
+const minWaitMs = 1_000; // for which a caller waits, although its session's deadline has passed
+
+/**
+ * The event closed lets the caller continue. The task goes on after that if the session is empty, or if no node has responded in
+ * time: sessions outlive an outage, so the cluster would otherwise keep the lock for a whole TTL, or grant it to nobody.
+ */
+class Closing extends Task {
+  #session;
+  #how;
+  #sessionID;
+  /** @type {Link | undefined} */
+  #knownLink; // on which this task has confirmed the nonce
+  /** @type {Request[]} */
+  #steps = []; // the requests that remain
+  #isCancelled;
+  #hasToldCaller = false;
+  #isOverdue = false;
+
+  /**
+   * @param {Session} session
+   * @param {object} how
+   * @param {boolean} [how.wasUsed] The caller has held the lock. Otherwise the claim is withdrawn.
+   * @param {boolean} [how.isOutage] The request has failed because no node responds, so the caller does not wait again.
+   * @param {boolean} [how.needsRelease] Closing the session is not enough, because it would not count as a release.
+   * @param {string} [how.reason] Of a resignation.
+   * @param {boolean} [how.isLost] The requests confirm that the work has stopped.
+   * @param {boolean} [how.isSessionOver] The holder has lost its session, or has given the session up.
+   * @param {boolean} [how.isTransferred]
+   * @param {boolean} [how.hasTemporaryKeys] The caller waits until they are deleted.
+   */
+  constructor(session, how) {
+    super(session.engine, { op: "close", id: session.id, client: session.client });
+    this.#session = session;
+    this.#how = how;
+    this.#sessionID = session.sessionID;
+    this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
+    if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
+    // Below feature level 7, each lost lock has a delay of its own.
+    for (const name of how.needsRelease ? session.names.slice(0, how.isLost ? undefined : 1) : []) {
+      const body = { sequence: ++session.sequence, name, token: session.token, ended: true };
+      this.#steps.push(session.operation === "acquire" ? ["release", body] : ["resign", { ...body, reason: how.reason }]);
     }
+    this.#steps.push(["closeSession", { reason: how.isSessionOver ? lostReason : "" }]);
+  }
+
+  start() {
+    const { wasUsed, isTransferred } = this.#how;
+    // A request that no node has received needs no withdrawal. That is true of most calls in an outage.
+    if (!this.#session.opens) return this.finish("closed");
+    this.engine.add(this);
+    if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
+  }
+
+  /** @param {Link} link @returns {Request} */
+  nextRequest(link) {
+    const session = this.#sessionID;
+    if (!session) return ["openSession", this.#session.opening];
+    const isKnown = link === this.#knownLink || this.#session.isKnownTo(link);
+    if (!isKnown) return ["attachSession", { session, nonce: this.#session.opening.nonce }];
+    const [[operation, body]] = this.#steps;
+    return [operation, { session, ...body }];
+  }
+
+  /** @param {string} operation @param {Message} result @param {Link} link */
+  receive(operation, result, link) {
+    if (operation === "openSession" || operation === "attachSession") {
+      this.#sessionID = result.session;
+      this.#knownLink = link;
+    } else if (operation === "closeSession") {
+      this.#end();
+    } else {
+      this.#steps.shift();
+      if (operation === "cancelClaim") this.#isCancelled = true;
+      else if (!this.#how.isLost) this.#continueInBackground();
+    }
+  }
+
+  /** @param {string} operation @param {Failure} failure */
+  receiveError(operation, failure) {
+    // The end of the session ends the claim too, but not its minimum hold time.
+    this.#isCancelled ||= !this.#session.claim.atLeastMs || !failure.code.startsWith("SESSION_");
+    if (operation === this.#steps[0][0] && operation !== "closeSession") this.#steps.shift();
+    else this.#end();
+  }
+
+  /** Gives up, and leaves the rest to the session's expiry. */
+  fail() {
+    this.#end();
+  }
+
+  /** A caller waits while the session lives, and while any node decides requests. @param {number} time */
+  expire(time) {
+    if (this.#isOverdue) return Infinity;
+    const sessionEnd = Math.max(this.#session.deadline, this.beganAt + minWaitMs);
+    const overdueAt = Math.min(sessionEnd, Math.max(this.beganAt, this.engine.dispatcher.decidedAt) + silenceTimeoutMs);
+    if (time < overdueAt && !this.#how.isOutage) return overdueAt;
+    this.#isOverdue = true;
+    this.emit("closed", { ...this.#outcome(), isOverdue: true });
+    return Infinity;
+  }
+
+  #continueInBackground() {
+    if (this.#hasToldCaller || this.#how.hasTemporaryKeys) return;
+    this.#hasToldCaller = true;
+    this.engine.emptySessions.add(this);
+    this.emit("closed");
+  }
+
+  #outcome() {
+    return { mayStayHeld: !this.#isCancelled, hasSession: this.#sessionID !== 0 };
+  }
+
+  #end() {
+    this.finish("closed", this.#isCancelled ? undefined : this.#outcome());
+  }
+}
+
+// The errors of the client, and which of them permit a retry.
+
+/** The cluster has rejected a request, or no node responds. */
+class ConchError extends Error {
+  /**
+   * Creates an error whose message ends with its code.
+   * @param {string} code The error code of the API, such as HELD.
+   * @param {string} message
+   * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
+   */
+  constructor(code, message, details = {}) {
+    super(\`\${message} (\${code})\`);
+    this.name = new.target.name;
+    /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
+    this.code = code;
+    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
+    this.details = details;
+  }
+}
+
+/** Another client holds the lock, and the time for waiting is over. */
+class NotGranted extends ConchError {}
+
+/** Another client may hold the lock now: stop the work that it protects. */
+class Lost extends ConchError {}
+
+// A minifier renames classes, but programs compare error.name.
+for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Object.defineProperty(type, "name", { value });
+
+/** The codes after which the same request may succeed later, or at another node. */
+const retryableCodes = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
+
+/** @param {any} error @returns {string} */
+const messageOf = (error) => error?.message || error?.code || String(error);
+
+// The protocol's messages, for the codec. Generated from api/conch.proto by make generate. Do not edit.
+
+/**
+ * The fields of each message, as "NUMBER NAME TYPE". A star marks a repeated field. A map has only strings.
+ * @type {Record<string, string>}
+ */
+const MESSAGES = {
+  ClientFrames: "1 requests Request*",
+  ServerFrames: "1 responses Response*",
+  ElectionInfo: "1 name string,2 term uint64,3 token uint64,4 leader Leader,5 candidates Candidate*,6 candidateCount uint64," +
+    "7 revision uint64,8 last Predecessor,9 ended Predecessor*,10 createRevision uint64,11 agingMs uint64," +
+    "12 preemptMs uint64,13 delayedMs uint64,180 stopping StoppingHolder",
+  Request: "1 id uint64,2 hello Hello,3 openSession OpenSessionRequest,4 keepAlive KeepAliveRequest," +
+    "5 closeSession CloseSessionRequest,7 attachSession AttachSessionRequest,10 acquire AcquireRequest," +
+    "11 release ReleaseRequest,12 cancelClaim CancelClaimRequest,18 range RangeRequest,19 txn TxnRequest," +
+    "21 watch WatchRequest,22 cancelWatch CancelWatchRequest,26 campaign CampaignRequest," +
+    "27 proclaim ProclaimRequest,28 resign ResignRequest,29 transfer TransferRequest," +
+    "31 showElection ShowElectionRequest,36 whoAmI WhoAmIRequest,42 authenticate AuthenticateRequest," +
+    "60 resizeSemaphore ResizeSemaphoreRequest,160 planRun PlanRunRequest",
+  Response: "1 id uint64,2 error Error,3 hello HelloResponse,4 openSession OpenSessionResponse,5 alive Alive," +
+    "6 closeSession CloseSessionResponse,8 attachSession AttachSessionResponse,11 acquire AcquireResponse," +
+    "12 release ReleaseResponse,13 cancelClaim CancelClaimResponse,19 range RangeResponse,20 txn TxnResponse," +
+    "22 watch WatchResponse,26 claim ClaimEvent,27 sessionEnded SessionEnded,29 campaign CampaignResponse," +
+    "30 proclaim ProclaimResponse,31 resign ResignResponse,32 transfer TransferResponse," +
+    "34 showElection ShowElectionResponse,39 whoAmI WhoAmIResponse,45 authenticate AuthenticateResponse," +
+    "60 resizeSemaphore ResizeSemaphoreResponse,160 planRun PlanRunResponse",
+  Leader: "1 session uint64,2 token uint64,3 value bytes,4 sinceUnixMs int64,5 sinceRevision uint64,6 labels map," +
+    "7 priority sint32,8 sequence uint64,9 tenureMs uint64,10 atMostMs uint64,11 identity string",
+  Candidate: "1 session uint64,2 value bytes,3 position uint64,4 priority sint32,5 effective sint32,6 preempt bool," +
+    "7 sinceUnixMs int64,8 deadlineMs uint64,9 labels map,10 sequence uint64,11 identity string",
+  Predecessor: "1 token uint64,2 session uint64,3 ended EndReason,4 value bytes,5 reason string,6 by string," +
+    "7 lastToken uint64,75 byIdentity string,166 unhealthy bool",
+  StoppingHolder: "1 session uint64,2 token uint64,3 labels map,4 identity string,5 permits uint64,6 mode Mode," +
+    "7 remainingMs uint64,8 deadlineMs uint64,9 lastHeardMs uint64,10 name string",
+  Hello: "1 cell string,2 client string,3 credential string",
+  OpenSessionRequest: "1 cell string,2 nonce bytes,3 ttlMs uint64,4 labels map,5 lease bool,6 id uint64,96 createdUnixMs int64," +
+    "97 acquire AcquireRequest,98 campaign CampaignRequest",
+  KeepAliveRequest: "1 cell string,2 sessions KeepAlive*",
+  CloseSessionRequest: "1 cell string,2 session uint64,180 reason string",
+  AttachSessionRequest: "1 cell string,2 session uint64,3 nonce bytes",
+  AcquireRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 items ClaimItem*,6 try bool,7 waitMs uint64," +
+    "8 labels map,9 lockDelayMs uint64,10 atLeastMs uint64,11 atMostMs uint64,12 any bool,13 under uint64*," +
+    "14 keep bool",
+  ReleaseRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 ended bool",
+  CancelClaimRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 claimSequence uint64",
+  RangeRequest: "1 cell string,2 space Space,3 key bytes,4 rangeEnd bytes,5 revision uint64,6 limit uint64,7 serializable bool," +
+    "8 keysOnly bool,9 countOnly bool,10 order Order,11 descending bool,12 minModRevision uint64," +
+    "13 maxModRevision uint64,14 minCreateRevision uint64,15 maxCreateRevision uint64,16 noCount bool,17 clock bool",
+  TxnRequest: "1 cell string,2 compares Compare*,3 success Op*,4 failure Op*,5 session uint64,6 sequence uint64," +
+    "7 acked uint64,8 serializable bool,9 large bool,65 jobAudit JobAudit,80 renewals SessionRenewal*," +
+    "95 unlocks TxnUnlock*",
+  WatchRequest: "1 cell string,2 space Space,3 key bytes,4 rangeEnd bytes,5 fromRevision uint64,6 prev bool,7 noPut bool," +
+    "8 noDelete bool,9 progress bool,10 toCome bool,11 skipCompacted bool",
+  CancelWatchRequest: "1 watch uint64",
+  CampaignRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 value bytes,7 priority sint32," +
+    "8 preempt bool,9 tenureMs uint64,10 agingMs uint64,11 try bool,12 waitMs uint64,13 labels map," +
+    "14 lockDelayMs uint64,15 atLeastMs uint64,16 atMostMs uint64",
+  ProclaimRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 value bytes," +
+    "8 lock bool",
+  ResignRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 reason string," +
+    "8 by string,9 ended bool,166 unhealthy bool,180 force bool",
+  TransferRequest: "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 to uint64," +
+    "8 reason string,9 by string",
+  ShowElectionRequest: "1 cell string,2 name string",
+  WhoAmIRequest: "1 cell string",
+  AuthenticateRequest: "1 cell string,2 credential string",
+  ResizeSemaphoreRequest: "1 cell string,2 name string,3 capacity uint64,4 reason string,5 by string,6 forget bool",
+  PlanRunRequest: "1 cell string,2 name string,3 cron string,4 everyMs uint64,5 atMs uint64,6 tz string,7 graceMs uint64," +
+    "8 retry bool,9 attempts uint64,10 calledUnixMs uint64,11 token uint64,12 host string,13 user string," +
+    "14 state string,15 ended bool,16 exitCode sint32,17 durationMs uint64",
+  Error: "1 code Code,2 message string,3 definite bool,4 holder uint64,5 token uint64,6 sinceUnixMs int64," +
+    "7 position uint64,8 holderLabels map,9 retryAfterMs uint64,10 revision uint64,11 leaderEndpoint string," +
+    "12 cause Cause,13 circle CircleStep*,14 circleLength uint64,15 endpoints string*,16 holderExpiresMs uint64," +
+    "180 stopping StoppingHolder",
+  HelloResponse: "1 cell string,2 node string,3 version string,4 leader LeaderHint,5 life uint64,6 credentialExpiresInMs uint64," +
+    "7 credentialExpiresSoon bool",
+  OpenSessionResponse: "1 session uint64,2 ttlMs uint64,3 revision uint64,96 acquire AcquireResponse,97 campaign CampaignResponse," +
+    "98 claimError Error",
+  Alive: "1 sessions KeepAlive*,96 reconnectSpreadMs uint64",
+  CloseSessionResponse: "1 revision uint64",
+  AttachSessionResponse: "1 session uint64,2 ttlMs uint64,3 claims AcquireResponse*,4 revision uint64,5 candidacies CampaignResponse*," +
+    "6 ended ClaimEvent*",
+  AcquireResponse: "1 session uint64,2 sequence uint64,3 state ClaimState,4 token uint64,5 revision uint64,6 position uint64," +
+    "7 sinceUnixMs int64,8 names string*,9 predecessor Predecessor,10 atLeastMs uint64,11 atMostMs uint64," +
+    "12 any bool,13 tokens uint64",
+  ReleaseResponse: "1 revision uint64,136 sessionHasKeys bool",
+  CancelClaimResponse: "1 wasGranted bool,2 revision uint64",
+  RangeResponse: "1 kvs KeyValue*,2 more bool,3 count uint64,4 revision uint64,5 clock CellClock",
+  TxnResponse: "1 succeeded bool,2 results OpResult*,3 revision uint64",
+  WatchResponse: "1 events WatchEvent*,2 revision uint64,3 started bool",
+  ClaimEvent: "1 session uint64,2 sequence uint64,3 granted AcquireResponse,4 error Error,5 revision uint64," +
+    "6 leads CampaignResponse",
+  SessionEnded: "1 session uint64,2 reason EndReason,3 message string,4 revision uint64",
+  CampaignResponse: "1 session uint64,2 sequence uint64,3 state ClaimState,4 name string,5 token uint64,6 term uint64," +
+    "7 revision uint64,8 sinceUnixMs int64,9 position uint64,10 predecessor Predecessor,11 lockDelayMs uint64," +
+    "12 atLeastMs uint64,13 atMostMs uint64",
+  ProclaimResponse: "1 revision uint64",
+  ResignResponse: "1 revision uint64,136 sessionHasKeys bool,180 stopping StoppingHolder",
+  TransferResponse: "1 revision uint64,2 token uint64,180 stopping StoppingHolder",
+  ShowElectionResponse: "1 election ElectionInfo,2 revision uint64",
+  WhoAmIResponse: "1 identity string,2 credential string,3 expiresInMs uint64,4 mode RightsMode,5 rules string*," +
+    "6 providers LoginProvider*",
+  AuthenticateResponse: "1 expiresInMs uint64,2 expiresSoon bool",
+  ResizeSemaphoreResponse: "1 revision uint64,2 previousCapacity uint64,3 rejectedWaiters uint64",
+  PlanRunResponse: "1 action Action,2 record bytes,3 modRevision uint64,4 state string,5 run JobRun,6 pause JobPause," +
+    "7 delayMs uint64,8 waitMs uint64,9 skewMs int64",
+  KeepAlive: "1 session uint64,2 number uint64,3 ttlMs uint64",
+  ClaimItem: "1 name string,2 mode Mode,3 permits uint64,4 capacity uint64",
+  Compare: "1 target Target,2 result Result,3 key bytes,4 rangeEnd bytes,5 value bytes,6 number uint64",
+  Op: "1 range RangeRequest,2 put PutOp,3 delete DeleteOp,4 txn TxnRequest",
+  JobAudit: "1 action string,2 reason string,3 by string",
+  SessionRenewal: "1 session uint64,2 ttlMs uint64,3 labels map",
+  TxnUnlock: "1 name bytes,2 rangeEnd bytes,3 client string,4 breakOthers bool",
+  CircleStep: "1 name string,2 session uint64,3 labels map,4 awaits bool,5 own bool",
+  LeaderHint: "1 node string,2 endpoint string",
+  KeyValue: "1 key bytes,2 value bytes,3 createRevision uint64,4 modRevision uint64,5 version uint64,6 session uint64",
+  CellClock: "1 unixMs int64,2 movedMs int64",
+  OpResult: "1 range RangeResponse,2 put PutResult,3 delete DeleteResult,4 txn TxnResponse",
+  WatchEvent: "1 deleted bool,2 kv KeyValue,3 prev KeyValue,4 unixMs int64",
+  LoginProvider: "1 name string,2 url string,3 client string,4 authorities string",
+  JobRun: "1 beginUnixMs int64,2 endUnixMs int64,3 attempt uint64,4 missed uint64,5 token uint64,6 host string," +
+    "7 startedUnixMs int64,8 exited bool,9 exitCode sint32",
+  JobPause: "1 sinceUnixMs int64,2 untilUnixMs int64,3 user string,4 reason string",
+  PutOp: "1 key bytes,2 value bytes,3 session uint64,4 prev bool,5 keepValue bool,6 keepSession bool,7 counter bytes," +
+    "8 numbered bool",
+  DeleteOp: "1 key bytes,2 rangeEnd bytes,3 prev bool",
+  PutResult: "1 prev KeyValue,2 key bytes",
+  DeleteResult: "1 deleted uint64,2 prevs KeyValue*",
+};
+
+/**
+ * The names of each enum's values.
+ * @type {Record<string, Record<number, string>>}
+ */
+const ENUMS = {
+  EndReason: { 0: "END_NONE", 1: "END_RELEASED", 2: "END_EXPIRED", 3: "END_CLOSED", 4: "END_ENDED", 5: "END_BROKEN",
+    6: "END_TRANSFERRED" },
+  Mode: { 0: "EXCLUSIVE", 1: "SHARED", 2: "PERMITS" },
+  Space: { 0: "KEYS", 1: "LOCKS", 2: "ELECTIONS" },
+  Order: { 0: "ORDER_KEY", 1: "ORDER_VERSION", 2: "ORDER_CREATE", 3: "ORDER_MOD", 4: "ORDER_VALUE" },
+  Code: { 0: "OK", 1: "INVALID_ARGUMENT", 2: "UNKNOWN_OUTCOME", 3: "NO_LEADER", 4: "OVERLOADED", 5: "UNAVAILABLE",
+    6: "CELL_NOT_FOUND", 7: "INTERNAL", 8: "SESSION_NOT_FOUND", 9: "SEQUENCE_TOO_OLD", 10: "HELD",
+    11: "WAIT_TIMED_OUT", 12: "CLAIM_CANCELLED", 13: "SESSION_OVER", 14: "NOT_HOLDER", 15: "TOKEN_MISMATCH",
+    16: "LOCK_NOT_FOUND", 17: "LIMIT_REACHED", 18: "NO_SPACE", 19: "COMPACTED", 20: "FUTURE_REVISION",
+    21: "LAGGING", 22: "NOT_FOUND", 23: "SPACE_READ_ONLY", 24: "CAPACITY_MISMATCH", 25: "CLAIM_BROKEN",
+    26: "CLAIM_TRANSFERRED", 27: "AGING_MISMATCH", 28: "NOT_ENABLED", 29: "NO_QUORUM", 30: "MEMBER_REFUSED",
+    31: "CLAIM_EXPIRED", 32: "UNAUTHENTICATED", 33: "PERMISSION_DENIED", 34: "DEADLOCK", 35: "CELL_ELSEWHERE",
+    36: "CELL_REFUSED" },
+  Cause: { 0: "CAUSE_UNSPECIFIED", 1: "DUPLICATE_KEY", 2: "TOO_MANY_OPERATIONS", 3: "OUT_OF_BOUNDS",
+    4: "SESSION_EXISTS", 5: "RESPONSE_CACHE_FULL", 6: "ISSUER_KEYS_UNAVAILABLE", 7: "ISSUER_PROBE" },
+  ClaimState: { 0: "CLAIM_UNKNOWN", 1: "CLAIM_QUEUED", 2: "CLAIM_GRANTED" },
+  RightsMode: { 0: "RIGHTS_OFF", 1: "RIGHTS_TRIAL", 2: "RIGHTS_ON" },
+  Action: { 0: "ACTION_UNSPECIFIED", 1: "RUN", 2: "WAIT", 3: "DONE", 4: "PAUSED" },
+  Target: { 0: "VALUE", 1: "VERSION", 2: "CREATE", 3: "MOD", 4: "SESSION", 5: "HELD_LOCK" },
+  Result: { 0: "EQUAL", 1: "GREATER", 2: "LESS", 3: "NOT_EQUAL" },
+};
+
+// Protobuf from the generated table. A message is a plain object, an enum is its name, and an absent field stays absent.
+// An integer is a number if that is exact, and otherwise a BigInt. Bit operators would cut a number to 32 bits.
+
+
+/** @typedef {{ number: number, name: string, type: string, repeated: boolean, isVarint: boolean }} Field */
+
+const varintWire = 0;
+const fixed64Wire = 1;
+const lengthWire = 2;
+const fixed32Wire = 5;
+const varintTypes = ["uint64", "int64", "sint32", "bool"];
+
+/** @type {Record<string, Map<string | number, Field>>} The fields of each message, by name and by number. */
+const tables = {};
+for (const [type, text] of Object.entries({ ...MESSAGES, map: "1 key string,2 value string" })) {
+  tables[type] = new Map();
+  for (const [, number, name, fieldType, star] of text.matchAll(/(\\d+) (\\w+) (\\w+)(\\*?)/g)) {
+    const isVarint = varintTypes.includes(fieldType) || fieldType in ENUMS;
+    const field = { number: Number(number), name, type: fieldType, repeated: Boolean(star), isVarint };
+    tables[type].set(name, field).set(field.number, field);
+  }
+}
+
+/** @type {Record<string, Record<string, number>>} */
+const enumNumbers = {};
+for (const [type, names] of Object.entries(ENUMS)) {
+  enumNumbers[type] = Object.fromEntries(Object.entries(names).map(([number, name]) => [name, Number(number)]));
+}
+
+/** Appends to a buffer that grows. */
+class Writer {
+  #buffer = Buffer.allocUnsafe(256);
+  #length = 0;
+
+  /** @param {number | bigint} value Not negative. */
+  varint(value) {
+    this.#reserve(10);
+    let rest = value;
+    for (; typeof rest === "bigint" && rest > 127n; rest >>= 7n) this.#buffer[this.#length++] = Number(rest & 127n) + 128;
+    for (rest = Number(rest); rest > 127; rest = Math.floor(rest / 128)) this.#buffer[this.#length++] = (rest % 128) + 128;
+    this.#buffer[this.#length++] = rest;
+  }
+
+  /** Appends text or bytes, after their length. @param {string | Uint8Array} value */
+  delimited(value) {
+    const size = Buffer.byteLength(value);
+    this.varint(size);
+    this.#reserve(size);
+    if (typeof value === "string") this.#buffer.write(value, this.#length);
+    else this.#buffer.set(value, this.#length);
+    this.#length += size;
+  }
+
+  /** Leaves one byte for the length of what follows. Returns the argument for endNested. */
+  beginNested() {
+    this.varint(0);
+    return this.#length;
+  }
+
+  /** @param {number} start */
+  endNested(start) {
+    const size = this.#length - start;
+    let extraBytes = 0;
+    for (let rest = size; rest > 127; rest = Math.floor(rest / 128)) extraBytes++;
+    this.#reserve(extraBytes + 10);
+    if (extraBytes) this.#buffer.copyWithin(start + extraBytes, start, this.#length);
+    this.#length = start - 1;
+    this.varint(size);
+    this.#length += size;
+  }
+
+  finish() {
+    return this.#buffer.subarray(0, this.#length);
+  }
+
+  /** @param {number} size */
+  #reserve(size) {
+    if (this.#length + size <= this.#buffer.length) return;
+    const larger = Buffer.allocUnsafe(2 * this.#length + size + 10);
+    larger.set(this.#buffer);
+    this.#buffer = larger;
+  }
+}
+
+/** Reads from a buffer. It throws a RangeError at the end of the data. */
+class Reader {
+  position = 0;
+
+  /** @param {Buffer} data */
+  constructor(data) {
+    this.data = data;
+  }
+
+  /** @returns {number | bigint} */
+  varint() {
+    let value = 0;
+    for (let scale = 1; scale < 2 ** 49; scale *= 128) {
+      const byte = this.data[this.skip(1)];
+      value += (byte & 127) * scale;
+      if (byte < 128) return value;
+    }
+    let large = BigInt(value);
+    for (let shift = 49n; shift < 70n; shift += 7n) {
+      const byte = this.data[this.skip(1)];
+      large += BigInt(byte & 127) << shift;
+      if (byte < 128) return narrow(BigInt.asUintN(64, large));
+    }
+    throw new Error("a number has more than 10 bytes");
+  }
+
+  /** Returns the position of the skipped bytes. @param {number} size */
+  skip(size) {
+    if (this.position + size > this.data.length) throw new RangeError("the message is truncated");
+    this.position += size;
+    return this.position - size;
+  }
+}
+
+/** @param {bigint} value */
+const narrow = (value) => (Number.isSafeInteger(Number(value)) ? Number(value) : value);
+
+/** @param {Field} field @param {any} value */
+function toVarint({ name, type }, value) {
+  if (type === "bool") return value ? 1 : 0;
+  if (type in enumNumbers) return enumNumbers[type][value];
+  const isInteger = Number.isSafeInteger(value) || typeof value === "bigint";
+  if (!isInteger || (type === "uint64" && value < 0) || (type === "sint32" && Math.abs(value + 0.5) > 2 ** 31)) {
+    throw new Error(\`\${name}: \${value} is out of range, or not a whole number\`);
+  }
+  if (type === "sint32") return value < 0 ? -2 * value - 1 : 2 * value;
+  return value < 0 ? BigInt.asUintN(64, BigInt(value)) : value;
+}
+
+/** @param {string} type @param {number | bigint} value */
+function fromVarint(type, value) {
+  if (type === "uint64") return value;
+  if (type === "int64") return typeof value === "bigint" ? narrow(BigInt.asIntN(64, value)) : value;
+  const number = Number(value);
+  if (type === "bool") return number !== 0;
+  if (type === "sint32") return number % 2 ? -(number + 1) / 2 : number / 2;
+  return ENUMS[type][number] ?? \`UNKNOWN_\${number}\`;
+}
+
+/** @param {Writer} writer @param {Field} field @param {any} value */
+function writeValue(writer, field, value) {
+  writer.varint(field.number * 8 + (field.isVarint ? varintWire : lengthWire));
+  if (field.isVarint) {
+    writer.varint(toVarint(field, value));
+  } else if (typeof value === "string") {
+    if (/\\p{Surrogate}/u.test(value)) throw new Error(\`\${field.name}: it is not text in UTF-8\`);
+    writer.delimited(value);
+  } else if (ArrayBuffer.isView(value)) {
+    writer.delimited(/** @type {Uint8Array} */ (value));
+  } else {
+    const start = writer.beginNested();
+    writeMessage(writer, field.type, value);
+    writer.endNested(start);
+  }
+}
+
+/** @param {Writer} writer @param {string} type @param {Message} message */
+function writeMessage(writer, type, message) {
+  for (const name in message) {
+    const value = message[name];
+    if (value === undefined || value === null || value === 0 || value === false || value === "") continue;
+    const field = /** @type {Field} */ (tables[type].get(name));
+    if (field.type === "map") {
+      for (const key in value) writeValue(writer, field, { key, value: value[key] });
+    } else if (!field.repeated) {
+      writeValue(writer, field, value);
+    } else if (field.isVarint) {
+      writer.varint(field.number * 8 + lengthWire);
+      const start = writer.beginNested();
+      for (const element of value) writer.varint(toVarint(field, element));
+      writer.endNested(start);
+    } else {
+      for (const element of value) writeValue(writer, field, element);
+    }
+  }
+}
+
+/** @param {Reader} reader @param {string} type @param {number} end @returns {any} */
+function readDelimited(reader, type, end) {
+  if (type in tables) return readMessage(reader, type, end);
+  const start = reader.skip(end - reader.position);
+  // Bytes are copied, because a view would take its whole buffer along to another thread.
+  return type === "string" ? reader.data.toString("utf8", start, end) : new Uint8Array(reader.data.subarray(start, end));
+}
+
+/** @param {Message} message @param {Field} field @param {any} value */
+function store(message, { name, type, repeated }, value) {
+  if (type === "map") (message[name] ??= {})[value.key ?? ""] = value.value ?? "";
+  else if (repeated) (message[name] ??= []).push(value);
+  else message[name] = value;
+}
+
+/** @param {Reader} reader @param {string} type @param {number} end */
+function readMessage(reader, type, end) {
+  /** @type {Message} */
+  const message = {};
+  while (reader.position < end) {
+    const tag = Number(reader.varint());
+    const field = tables[type].get(Math.floor(tag / 8));
+    const wire = tag % 8;
+    if (wire === varintWire) {
+      const value = reader.varint();
+      if (field?.isVarint) store(message, field, fromVarint(field.type, value));
+    } else if (wire === lengthWire) {
+      const size = Number(reader.varint());
+      const fieldEnd = reader.position + size;
+      if (!field) reader.skip(size);
+      else if (!field.isVarint) store(message, field, readDelimited(reader, field.type, fieldEnd));
+      else while (reader.position < fieldEnd) store(message, field, fromVarint(field.type, reader.varint()));
+    } else if (wire === fixed64Wire || wire === fixed32Wire) {
+      reader.skip(wire === fixed64Wire ? 8 : 4);
+    } else {
+      throw new Error(\`\${type} has a field of the wire type \${wire}\`);
+    }
+  }
+  if (reader.position > end) throw new RangeError("the message is truncated");
+  return message;
+}
+
+/**
+ * Encodes a message. A field of bytes may be text, and a nested message may be encoded already. It throws for an invalid value.
+ * @param {string} type @param {Message} message
+ */
+function encode(type, message) {
+  const writer = new Writer();
+  writeMessage(writer, type, message);
+  return writer.finish();
+}
+
+/** Decodes a message, and skips unknown fields. @param {string} type @param {Uint8Array} data */
+function decode(type, data) {
+  return readMessage(new Reader(Buffer.from(data.buffer, data.byteOffset, data.length)), type, data.length);
+}
+
+// The packets of DRPC, for a connection with one stream.
+
+
+const invokePacket = 1;
+const messagePacket = 2;
+const errorPacket = 3;
+const maxPacketBytes = 4 << 20;
+
+const streamID = 1;
+const doneFlag = 1;
+const controlFlag = 128;
+
+/** Returns a packet as one frame. @param {number} kind @param {number} number Starts at 1, and increases. @param {Uint8Array} data */
+function encodePacket(kind, number, data) {
+  const writer = new Writer();
+  for (const value of [2 * kind + doneFlag, streamID, number]) writer.varint(value);
+  writer.delimited(data);
+  return writer.finish();
+}
+
+/** Returns the header of a frame, or undefined if it is incomplete. @param {Reader} reader */
+function readHeader(reader) {
+  try {
+    const flags = reader.data[reader.skip(1)];
+    reader.varint(); // the stream
+    reader.varint(); // the number of the packet
+    return { flags, size: Number(reader.varint()) };
+  } catch (error) {
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
+/** Assembles packets from the bytes of a connection. */
+class PacketReader {
+  /** @type {Buffer[]} */
+  #chunks = []; // of an incomplete frame
+  #missingBytes = 0; // until that frame can be complete
+  /** @type {Buffer[]} */
+  #frames = []; // of an incomplete packet
+  #packetBytes = 0;
+
+  /** Whether a part of a packet has arrived. */
+  get isReceiving() {
+    return this.#chunks.length > 0 || this.#frames.length > 0;
+  }
+
+  /** Returns the packets that a chunk completes. @param {Buffer} chunk */
+  read(chunk) {
+    /** @type {{ kind: number, data: Buffer }[]} */
+    const packets = [];
+    this.#chunks.push(chunk);
+    this.#missingBytes -= chunk.length;
+    if (this.#missingBytes > 0) return packets;
+    const reader = new Reader(join(this.#chunks));
+    this.#chunks = [];
+    while (reader.position < reader.data.length) {
+      const start = reader.position;
+      const header = readHeader(reader);
+      if (header && this.#packetBytes + header.size > maxPacketBytes) throw new Error("a message has more than 4 MiB");
+      this.#missingBytes = header ? reader.position + header.size - reader.data.length : 1;
+      if (!header || this.#missingBytes > 0) {
+        this.#chunks = [reader.data.subarray(start)];
+        break;
+      }
+      const data = reader.data.subarray(reader.skip(header.size), reader.position);
+      if (header.flags & controlFlag) continue;
+      this.#frames.push(data);
+      this.#packetBytes += data.length;
+      if (!(header.flags & doneFlag)) continue;
+      packets.push({ kind: header.flags >> 1, data: join(this.#frames) });
+      this.#frames = [];
+      this.#packetBytes = 0;
+    }
+    return packets;
+  }
+}
+
+/** @param {Buffer[]} parts */
+const join = (parts) => (parts.length === 1 ? parts[0] : Buffer.concat(parts));
+
+// The WebSocket (RFC 6455) that carries the stream through an HTTP proxy. The boundaries of its frames mean nothing.
+
+
+const binaryFrame = 2;
+const closeFrame = 8;
+const pingFrame = 9;
+const pongFrame = 10;
+const maxSentBytes = 32 << 10; // in one frame, because some proxies have a limit
+const maxHeaderBytes = 64 << 10; // of the response to the upgrade
+
+/** @param {number} opcode @param {Buffer} data */
+function maskedFrame(opcode, data) {
+  const size = data.length < 126 ? [128 + data.length] : [128 + 126, data.length >> 8, data.length & 255];
+  const mask = node_crypto.randomBytes(4);
+  return Buffer.concat([Buffer.from([128 + opcode, ...size]), mask, data.map((byte, i) => byte ^ mask[i & 3])]);
+}
+
+/** The client's side of a WebSocket. */
+class WebSocket {
+  /** The upgrade has succeeded, so data may be sent. */
+  isOpen = false;
+  #write;
+  /** @type {Buffer} */
+  #unread = Buffer.alloc(0);
+  #dataBytes = 0; // that are still to come in the current frame
+
+  /** Requests the upgrade. @param {string} host @param {(data: Buffer) => void} write */
+  constructor(host, write) {
+    this.#write = write;
+    const key = node_crypto.randomBytes(16).toString("base64");
+    const headers = ["Upgrade: websocket", "Connection: Upgrade", "Sec-WebSocket-Version: 13", \`Sec-WebSocket-Key: \${key}\`];
+    write(Buffer.from(\`GET /stream HTTP/1.1\\r\\nHost: \${host}\\r\\n\${headers.join("\\r\\n")}\\r\\n\\r\\n\`));
+  }
+
+  /** @param {Buffer} data */
+  send(data) {
+    const frames = [];
+    for (let at = 0; at < data.length; at += maxSentBytes) frames.push(maskedFrame(binaryFrame, data.subarray(at, at + maxSentBytes)));
+    this.#write(Buffer.concat(frames));
+  }
+
+  /** Returns the stream's bytes in a chunk. It throws if the upgrade has failed, or the WebSocket is closed. @param {Buffer} chunk */
+  unwrap(chunk) {
+    this.#unread = Buffer.concat([this.#unread, chunk]);
+    if (!this.isOpen) this.#readUpgrade();
+    const parts = [];
+    while (this.isOpen && this.#unread.length && (this.#dataBytes || this.#readFrameHeader())) {
+      const part = this.#take(this.#dataBytes);
+      this.#dataBytes -= part.length;
+      parts.push(part);
+    }
+    return Buffer.concat(parts);
+  }
+
+  /** @param {number} size */
+  #take(size) {
+    const taken = this.#unread.subarray(0, size);
+    this.#unread = this.#unread.subarray(size);
+    return taken;
+  }
+
+  #readUpgrade() {
+    const end = this.#unread.indexOf("\\r\\n\\r\\n");
+    if (end < 0 && this.#unread.length < maxHeaderBytes) return;
+    const [, status = "no status"] = /^HTTP\\/\\S+ (\\d{3})/.exec(this.#take(end + 4).toString("latin1")) ?? [];
+    this.isOpen = status === "101";
+    if (this.isOpen) return;
+    if (["502", "503", "504"].includes(status)) throw new Error(\`an HTTP proxy responds with \${status}, so it reaches no node\`);
+    const remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later";
+    throw new Error(\`HTTP responds with \${status} to GET /stream: \${remedy}\`);
+  }
+
+  /** Consumes the header of a data frame, or a whole control frame. false: it is incomplete. */
+  #readFrameHeader() {
+    const data = this.#unread;
+    const opcode = data[0] & 15;
+    const headerBytes = { 126: 4, 127: 10 }[data[1]] ?? 2;
+    if (data.length < headerBytes) return false;
+    let size = data[1];
+    if (headerBytes > 2) size = headerBytes === 4 ? data.readUInt16BE(2) : Number(data.readBigUInt64BE(2));
+    if (opcode === closeFrame) throw new Error("the WebSocket was closed");
+    if (data[1] > 127 || (opcode > closeFrame && headerBytes > 2)) throw new Error("a frame of the WebSocket is invalid");
+    if (opcode > closeFrame && data.length < headerBytes + size) return false;
+    this.#take(headerBytes);
+    if (opcode < closeFrame) this.#dataBytes = size;
+    else if (opcode === pingFrame) this.#write(maskedFrame(pongFrame, this.#take(size)));
+    else this.#take(size);
+    return true;
+  }
+}
+
+// One connection to a node: TCP, then optionally TLS and a WebSocket, then the stream of DRPC.
+
+
+/**
+ * @typedef {object} LinkOwner
+ * @property {(action: () => void) => void} run Runs a reaction to the socket, and flushes afterwards.
+ * @property {(link: Link, response: Message) => void} onResponse
+ * @property {(link: Link, failure: Failure) => void} onFailure The link is unusable.
+ */
+
+// The IDs of the link's own requests.
+const helloID = 1;
+const probeID = 2;
+const authenticateID = 3;
+
+const largeRequestBytes = 128 << 10; // also the size at which a message takes no further request
+const maxRequestsPerMessage = 1024;
+const slowLinkBytesPerMs = 400 / 3; // 400 KB/s, over three links: to the node, to the leader, and to the other nodes
+const transferGapMs = 1_000; // for which a large response may pause
+
+/** A connection. It starts with Hello and a probe, which is a WhoAmI that only a node with a quorum responds to. */
+class Link {
+  /** When the probe in flight was sent. @type {number | undefined} */
+  probedAt = now();
+  /** When a probe last succeeded. @type {number | undefined} */
+  answeredAt;
+  /** How long the last probe took, without the handshakes. */
+  latencyMs = 0;
+  /** When the probe is repeated, after the node has rejected it. */
+  probeAgainAt = Infinity;
+  /** When the credential is renewed. */
+  authenticateAt = Infinity;
+  /** Until when a large value may delay the probe. */
+  transferringUntil = -Infinity;
+  /** The response to Hello. @type {Message | undefined} */
+  hello;
+  /** A node may have received requests. */
+  hasSent = false;
+
+  #owner;
+  #socket;
+  /** @type {WebSocket | undefined} */
+  #webSocket;
+  #isConnected = false;
+  #hasReceived = false;
+  #packets = new PacketReader();
+  #packetNumber = 0;
+  /** @type {Buffer[]} */
+  #requests = []; // encoded, and not written yet
+
+  /**
+   * @param {LinkOwner} owner @param {Address} address @param {{ token?: string, tls?: object }} credentials
+   * @param {{ cell: string, isStandby: boolean }} options
+   */
+  constructor(owner, address, credentials, { cell, isStandby }) {
+    this.#owner = owner;
+    this.address = address;
+    this.credentials = credentials;
+    this.send({ id: helloID, hello: { cell, client: "conch-node", credential: credentials.token } });
+    this.send({ id: probeID, whoAmI: {} });
+    const { host, port } = address.endpoint;
+    const target = { host: address.ip, port };
+    const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
+    const { tls } = credentials;
+    this.#socket = tls ? node_tls.connect({ servername: node_net.isIP(host) ? undefined : host, ...tls, ...target, ALPNProtocols }) : node_net.connect(target);
+    this.#socket.setNoDelay(true).unref(); // callers keep the process alive while they wait
+    this.#socket.on(tls ? "secureConnect" : "connect", () => owner.run(() => this.#onConnected()));
+    this.#socket.on("data", (chunk) => owner.run(() => this.#onData(chunk)));
+    this.#socket.on("error", (error) => owner.run(() => this.#onError(error)));
+    this.#socket.on("close", () => owner.run(() => this.#onError(undefined)));
+  }
+
+  /** Identifies the cell's data, and changes when the cluster is restored or rebuilt; 0 if it is unknown. @returns {number | bigint} */
+  get life() {
+    return this.hello?.life ?? 0;
+  }
+
+  /** Queues a request until the next flush. @param {Message | Buffer} request */
+  send(request) {
+    const data = Buffer.isBuffer(request) ? request : encode("Request", request);
+    this.#requests.push(data);
+    if (data.length <= largeRequestBytes) return;
+    this.transferringUntil = Math.max(this.transferringUntil, now()) + data.length / slowLinkBytesPerMs;
+  }
+
+  /** Sends a probe, unless one is in flight. */
+  probe() {
+    if (this.probedAt !== undefined) return;
+    this.probedAt = now();
+    this.send({ id: probeID, whoAmI: {} });
+  }
+
+  /** Writes the queued requests, once the handshakes are complete. */
+  flush() {
+    if (!this.#requests.length || !this.#isConnected || this.#webSocket?.isOpen === false) return;
+    const parts = [];
+    if (!this.hasSent && !this.#webSocket) parts.push(Buffer.from("DRPC!!!1"));
+    if (!this.hasSent) parts.push(encodePacket(invokePacket, ++this.#packetNumber, Buffer.from("/conch.v1.Conch/Stream")));
+    for (const requests of splitIntoMessages(this.#requests)) {
+      parts.push(encodePacket(messagePacket, ++this.#packetNumber, encode("ClientFrames", { requests })));
+    }
+    this.#requests = [];
+    this.hasSent = true;
+    const data = parts.length === 1 ? parts[0] : Buffer.concat(parts);
+    if (this.#webSocket) this.#webSocket.send(data);
+    else this.#socket.write(data);
+  }
+
+  close() {
+    this.#socket.destroy();
+  }
+
+  #onConnected() {
+    this.#isConnected = true;
+    if (this.address.isHttpProxy) this.#webSocket = new WebSocket(this.address.endpoint.text, (data) => this.#socket.write(data));
+  }
+
+  /** @param {Buffer} chunk */
+  #onData(chunk) {
+    if (!this.#hasReceived && !this.#webSocket && chunk[0] === "H".charCodeAt(0)) {
+      this.hasSent = false;
+      return this.#owner.onFailure(this, { code: "HTTP_PROXY", message: "it responds with HTTP" });
+    }
+    this.#hasReceived = true;
+    /** @type {Message[]} */
+    let responses;
+    try {
+      const data = this.#webSocket?.unwrap(chunk) ?? chunk;
+      responses = data.length ? this.#packets.read(data).flatMap(responsesIn) : [];
+    } catch (error) {
+      return this.#onError(error);
+    }
+    if (this.#packets.isReceiving) this.transferringUntil = Math.max(this.transferringUntil, now() + transferGapMs);
+    for (const response of responses) {
+      if (response.streamError) this.#owner.onFailure(this, response.streamError);
+      else this.#owner.onResponse(this, response);
+    }
+  }
+
+  /** @param {any} error undefined: the other side has closed the connection. */
+  #onError(error) {
+    const isClosed = !error || error.code === "ECONNRESET";
+    const hint = this.credentials.tls || this.#hasReceived ? "" : ": if the cluster uses TLS, set CONCH_CACERT";
+    const message = isClosed ? \`connection closed\${hint}\` : messageOf(error).trim();
+    this.#owner.onFailure(this, { code: "NETWORK", message, cause: error });
+  }
+}
+
+/** Groups requests within the limits of a message. A large request travels alone. @param {Buffer[]} requests */
+function splitIntoMessages(requests) {
+  /** @type {Buffer[][]} */
+  const messages = [];
+  let bytes = Infinity;
+  for (const request of requests) {
+    bytes += request.length;
+    if (bytes > largeRequestBytes || messages[messages.length - 1].length === maxRequestsPerMessage) {
+      messages.push([]);
+      bytes = request.length;
+    }
+    messages[messages.length - 1].push(request);
+  }
+  return messages;
+}
+
+/** Returns the responses in a packet, or the error with which it ends the stream. @param {{ kind: number, data: Buffer }} packet */
+function responsesIn({ kind, data }) {
+  if (kind === messagePacket) return decode("ServerFrames", data).responses ?? [];
+  if (kind !== errorPacket) return [{ streamError: { code: "NETWORK", message: "the stream was closed" } }];
+  const code = ENUMS.Code[Number(data.readBigUInt64BE())] ?? "OK";
+  return [{ streamError: { code: code === "OK" ? "UNAVAILABLE" : code, message: data.toString("utf8", 8) } }];
+}
+
+// Sends the requests of tasks on the current link, and gives each response to its task.
+
+
+// The window. Keep-alives and probes bypass it, so they never wait behind a burst.
+const maxInFlight = 1024;
+const maxBytesInFlight = 256 << 10;
+
+const maxRequestBytes = maxPacketBytes - 16; // a larger request would end the stream, and so would each retry
+const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const minSweepGapMs = 10; // between two looks at the timeouts of all tasks
+
+/** The tasks of one engine. */
+class Dispatcher {
+  /** @type {Set<Task>} */
+  tasks = new Set();
+  /** When a node last decided the request of a task. */
+  decidedAt = -Infinity;
+
+  #engine;
+  #lastID = authenticateID;
+  /** @type {Map<number, { task: Task, operation: string, sentAt: number, bytes: number }>} */
+  #inFlight = new Map(); // oldest first
+  #bytesInFlight = 0;
+  /** @type {Map<number, Task>} */
+  #watches = new Map();
+  /** @type {Set<Task>} */
+  #ready = new Set(); // the tasks that may have a request, oldest first
+  /** @type {Map<Task, number>} */
+  #paused = new Map(); // with the end of the pause
+  #sweepAt = Infinity;
+
+  /** @param {Engine} engine */
+  constructor(engine) {
+    this.#engine = engine;
+  }
+
+  /** @param {Task} task */
+  add(task) {
+    this.tasks.add(task);
+    this.advance(task);
+    this.expireAt(task.expire(now()));
+  }
+
+  /** @param {Task} task */
+  remove(task) {
+    if (this.#watches.has(task.requestID)) this.#engine.router.current?.send({ cancelWatch: { watch: task.requestID } });
+    this.#forgetRequest(task);
+    this.tasks.delete(task);
+    this.#ready.delete(task);
+    this.#paused.delete(task);
+  }
+
+  /** Asks a task for its next request at the next tick. @param {Task} task */
+  advance(task) {
+    if (this.tasks.has(task)) this.#ready.add(task);
+  }
+
+  advanceAll() {
+    this.#paused.clear();
+    this.#ready = new Set(this.tasks);
+  }
+
+  /** Makes sure that the timeouts of all tasks are applied at a time. @param {number} time */
+  expireAt(time) {
+    this.#sweepAt = Math.min(this.#sweepAt, time);
+  }
+
+  /** Asks a task again after a pause that grows with its failures. @param {Task} task @param {Failure} failure */
+  retry(task, failure) {
+    task.lastError = failure;
+    task.failures++;
+    const until = now() + Math.min(failure.retryAfterMs ?? 0, maxRetryAfterMs) + retryPauseMs(task.failures);
+    this.#paused.set(task, until);
+    this.expireAt(until);
+  }
+
+  /** Forgets the requests of a link that is gone. @param {Link} link */
+  detach(link) {
+    for (const task of this.tasks) {
+      const isInFlight = task.requestID !== 0;
+      this.#forgetRequest(task);
+      if (isInFlight && link.hasSent && !task.isRepeatable) task.fail({ code: "UNKNOWN_OUTCOME", message: "the response was lost" });
+      else task.detach(isInFlight && !link.hasSent);
+    }
+  }
+
+  /** @param {Failure} failure Why the cluster rejects the client. */
+  reject(failure) {
+    for (const task of this.tasks) task.reject(failure);
+  }
+
+  /** Sends a log message to each client that has a task. @param {{ message: string, code?: string }} fields */
+  log(fields) {
+    for (const task of new Map(Array.from(this.tasks, (each) => [each.client, each])).values()) task.emit("log", fields);
+  }
+
+  oldestRequestAt() {
+    return this.#inFlight.values().next().value?.sentAt ?? Infinity;
+  }
+
+  /** When the next step is due. */
+  get dueAt() {
+    return this.#ready.size && this.#engine.router.current && !this.#isWindowFull ? -Infinity : this.#sweepAt;
+  }
+
+  get #isWindowFull() {
+    return this.#inFlight.size >= maxInFlight || this.#bytesInFlight >= maxBytesInFlight;
+  }
+
+  /** Applies the timeouts that are due. @param {number} time */
+  sweep(time) {
+    if (time < this.#sweepAt) return;
+    this.#sweepAt = Infinity;
+    for (const [task, until] of this.#paused) {
+      if (time < until) this.expireAt(until);
+      else if (this.#paused.delete(task)) this.advance(task);
+    }
+    for (const task of this.tasks) this.expireAt(task.expire(time));
+    this.#sweepAt = Math.max(this.#sweepAt, time + minSweepGapMs);
+  }
+
+  /** Sends the requests that the window allows. @param {number} time */
+  sendRequests(time) {
+    const link = this.#engine.router.current;
+    if (!link) return;
+    for (const task of this.#ready) {
+      if (this.#isWindowFull) return;
+      this.#ready.delete(task);
+      const request = task.requestID || this.#paused.has(task) ? undefined : task.nextRequest(link);
+      if (request) this.#send(link, task, request[0], request[1], time);
+    }
+  }
+
+  /** @param {Link} link @param {Message} response @param {number} time */
+  onResponse(link, response, time) {
+    const { id, error } = response;
+    if (!id) return this.#engine.renewals.onEvent(link, response, time);
+    const { task = this.#watches.get(id), operation = "watch" } = this.#inFlight.get(id) ?? {};
+    if (!task) {
+      if (response.watch?.started) link.send({ cancelWatch: { watch: id } }); // its task has ended meanwhile
+      return;
+    }
+    this.#forgetRequest(task);
+    this.advance(task);
+    if (error && isRetryable(task, error)) {
+      this.retry(task, error);
+      if (error.code !== "OVERLOADED") link.probe();
+    } else if (error?.code === "UNAUTHENTICATED") {
+      if (this.#engine.router.reloadCredentials(link)) return;
+      this.retry(task, error);
+      task.reject(error);
+    } else {
+      this.decidedAt = time;
+      task.failures = 0;
+      task.lastError = undefined;
+      if (error) return task.receiveError(operation, error);
+      if (operation === "watch") {
+        task.requestID = id;
+        this.#watches.set(id, task);
+      }
+      task.receive(operation, response[operation] ?? {}, link, time);
+    }
+  }
+
+  /** @param {Link} link @param {Task} task @param {string} operation @param {Message} body @param {number} time */
+  #send(link, task, operation, body, time) {
+    const id = ++this.#lastID;
+    let data;
+    try {
+      data = encode("Request", { id, [operation]: body });
+      if (data.length > maxRequestBytes) throw new Error(\`the request has \${data.length} bytes, but at most 4 MiB are allowed\`);
+    } catch (error) {
+      task.receiveError(operation, { code: "INVALID_ARGUMENT", message: messageOf(error), definite: true });
+      return this.advance(task);
+    }
+    if (data.length > largeRequestBytes) this.#engine.renewals.renewAll(time); // the next keep-alives wait behind the value
+    task.requestID = id;
+    this.#inFlight.set(id, { task, operation, sentAt: time, bytes: data.length });
+    this.#bytesInFlight += data.length;
+    link.send(data);
+  }
+
+  /** @param {Task} task */
+  #forgetRequest(task) {
+    this.#bytesInFlight -= this.#inFlight.get(task.requestID)?.bytes ?? 0;
+    this.#inFlight.delete(task.requestID);
+    this.#watches.delete(task.requestID);
+    task.requestID = 0;
+  }
+}
+
+/** @param {Task} task @param {Failure} failure */
+function isRetryable(task, { code, definite, retryAfterMs }) {
+  const isStarting = code === "NOT_ENABLED" && retryAfterMs > 0;
+  return (retryableCodes.includes(code) || isStarting) && (task.isRepeatable || definite);
+}
+
+// Keep-alives, and the events of sessions.
+
+/** @typedef {{ sessions: Set<Session>, renewAt: number, checkAt: number }} Group */
+
+const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+
+/**
+ * Renews all sessions of one TTL together, three times in each TTL. The number of a keep-alive is the time of sending, so its
+ * acknowledgement gives the deadline.
+ */
+class Renewals {
+  #engine;
+  /** @type {Map<number, Session>} */
+  #sessions = new Map(); // by the cluster's ID
+  /** @type {Map<number, Group>} */
+  #groups = new Map(); // by TTL
+  #dueAt = Infinity;
+
+  /** @param {Engine} engine */
+  constructor(engine) {
+    this.#engine = engine;
+  }
+
+  get hasSessions() {
+    return this.#sessions.size > 0;
+  }
+
+  get shortestTtlMs() {
+    let shortest = Infinity;
+    for (const ttlMs of this.#groups.keys()) shortest = Math.min(shortest, ttlMs);
+    return shortest;
+  }
+
+  earliestDeadline() {
+    let earliest = Infinity;
+    for (const { deadline } of this.#sessions.values()) earliest = Math.min(earliest, deadline);
+    return earliest;
+  }
+
+  /** Returns the name of a lock that is held or awaited. */
+  anyName() {
+    return this.#sessions.values().next().value?.name;
+  }
+
+  /** @param {Session} session */
+  add(session) {
+    this.#sessions.get(session.sessionID)?.onSessionEnd("the cluster was rebuilt", true);
+    this.#sessions.set(session.sessionID, session);
+    const group = this.#groups.get(session.ttlMs) ?? { sessions: new Set(), renewAt: Infinity, checkAt: Infinity };
+    this.#groups.set(session.ttlMs, group);
+    group.sessions.add(session);
+    this.renewBy(session, session.renewedAt + session.ttlMs / 3);
+  }
+
+  /** @param {Session} session */
+  remove(session) {
+    if (this.#sessions.get(session.sessionID) !== session) return;
+    this.#sessions.delete(session.sessionID);
+    const group = this.#groups.get(session.ttlMs);
+    group?.sessions.delete(session);
+    if (!group?.sessions.size) this.#groups.delete(session.ttlMs);
+  }
+
+  /** Makes sure that a session gets a keep-alive by a time. @param {Session} session @param {number} time */
+  renewBy(session, time) {
+    const group = this.#groups.get(session.ttlMs);
+    if (group) group.renewAt = Math.min(group.renewAt, time);
+    this.#dueAt = Math.min(this.#dueAt, time);
+  }
+
+  /** @param {number} time */
+  renewAll(time) {
+    for (const [ttlMs, group] of this.#groups) this.#renew(ttlMs, group, time);
+  }
+
+  /** Sends the keep-alives that are due, and returns when more are. @param {number} time */
+  tick(time) {
+    if (time < this.#dueAt) return this.#dueAt;
+    this.#dueAt = Infinity;
+    for (const [ttlMs, group] of this.#groups) {
+      if (time >= group.renewAt) this.#renew(ttlMs, group, time);
+      else if (time >= group.checkAt) this.#repeatOverdue(ttlMs, group, time);
+      this.#dueAt = Math.min(this.#dueAt, group.renewAt, group.checkAt);
+    }
+    return this.#dueAt;
+  }
+
+  /** Handles a response without an ID. @param {Link} link @param {Message} response @param {number} time */
+  onEvent(link, { alive, claim, sessionEnded }, time) {
+    /** @param {Message} message */
+    const sessionOf = (message) => {
+      const session = this.#sessions.get(message.session);
+      return session?.isKnownTo(link) ? session : undefined;
+    };
+    for (const acknowledged of alive?.sessions ?? []) sessionOf(acknowledged)?.onAlive(acknowledged.number, time);
+    if (claim) sessionOf(claim)?.onClaimEvent(claim, time);
+    if (sessionEnded) sessionOf(sessionEnded)?.onSessionEnd(sessionEnded.message, sessionEnded.reason === "END_EXPIRED");
+  }
+
+  /** @param {number} ttlMs @param {Group} group @param {number} time */
+  #renew(ttlMs, group, time) {
+    group.renewAt = time + ttlMs / 3;
+    group.checkAt = time + ttlMs / 6;
+    this.#dueAt = Math.min(this.#dueAt, group.checkAt);
+    for (const session of group.sessions) session.warnIfInDoubt(time);
+    this.#send([...group.sessions], time);
+  }
+
+  /** A follower can lose a keep-alive with its leader. @param {number} ttlMs @param {Group} group @param {number} time */
+  #repeatOverdue(ttlMs, group, time) {
+    group.checkAt = Infinity;
+    const sentAt = group.renewAt - ttlMs / 3;
+    this.#send([...group.sessions].filter((session) => session.renewedAt < sentAt - 1), time);
+  }
+
+  /** @param {Session[]} sessions @param {number} time */
+  #send(sessions, time) {
+    const link = this.#engine.router.current;
+    if (!link) return;
+    const number = Math.max(1, Math.floor(time));
+    const entries = sessions.filter((session) => session.isKnownTo(link)).map(({ sessionID }) => ({ session: sessionID, number }));
+    if (!entries.length) return;
+    for (let i = 0; i < entries.length; i += maxKeepAlives) link.send({ keepAlive: { sessions: entries.slice(i, i + maxKeepAlives) } });
+    link.probe();
+  }
+}
+
+// The URL that holds a client's settings: conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]. No error quotes it.
+
+
+/** The name in the certificate of every node. A client with a cluster key verifies it instead of the host. */
+const clusterServerName = "conch.invalid";
+
+// A CA certificate with a placeholder for its signature, which TLS does not verify in a root. internal/clusterurl explains the fields.
+const anchorTemplate =
+  "308201193081ffa003020102020101300a06082a8648ce3d04030230193117301506035504030c0e436f6e636820{id}" +
+  "3020170d3030303130313030303030305a180f39393939313233313233353935395a30193117301506035504030c0e436f6e636820{id}" +
+  "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}" +
+  "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff04040302010630110603551d0e040a0408{id}" +
+  "300a06082a8648ce3d0403020309003006020101020101";
+
+/** Returns the DER of the only CA that a client with a cluster key trusts. @param {string} key */
+function trustAnchor(key) {
+  const id = Buffer.from(key.slice(0, 8)).toString("hex");
+  return Buffer.from(anchorTemplate.replaceAll("{id}", id).replace("{key}", Buffer.from(key, "base64url").toString("hex")), "hex");
+}
+
+// The access token and the TLS options of a connection, from the settings and the files that they name.
+
+
+const maxContexts = 16;
+const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
+
+/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+let contexts = []; // most recently used first
+
+/** @param {string} label @param {Buffer} der */
+const toPem = (label, der) => \`-----BEGIN \${label}-----\\n\${der.toString("base64").replace(/.{1,64}/g, "$&\\n")}-----END \${label}-----\\n\`;
+
+/**
+ * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
+ * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
+ * @param {string} pem
+ */
+function trustIssuingCAs(pem) {
+  if (process.versions.deno) return pem;
+  return pem.replace(certificatePattern, (certificate) => {
+    const parsed = new node_crypto.X509Certificate(certificate);
+    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
+  });
+}
+
+/** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
+function tlsOptions(given) {
+  let entry = contexts.find((cached) => node_util.isDeepStrictEqual(cached.given, given));
+  if (!entry) {
+    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
+    entry = { given, options: { secureContext: node_tls.createSecureContext(options), ...options } };
+  }
+  contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
+  return entry.options;
+}
+
+/** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
+const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\\uFEFF/, "");
+
+/** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
+class Credentials {
+  #settings;
+  /** @type {string | undefined} */
+  #token;
+  /** @type {object | undefined} */
+  #tls;
+
+  /** @param {ReturnType<typeof readSettings>} settings */
+  constructor(settings) {
+    this.#settings = settings;
+  }
+
+  /** It throws only if a file has never been usable. */
+  read() {
+    try {
+      this.#tls = this.#readTls();
+    } catch (error) {
+      if (!this.#tls) throw error;
+    }
+    try {
+      this.#token = this.#readToken() || this.#token;
+    } catch (error) {
+      if (!this.#token) throw error;
+    }
+    return { token: this.#token, tls: this.#tls };
+  }
+
+  #readToken() {
+    const { token, tokenFile } = this.#settings;
+    const text = token ?? readText(tokenFile)?.trim();
+    if (text && !/^[!-~]+$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    // A path under /proc can come to name a file of another program, whose contents must not leave this machine.
+    if (text && !token && !/^(conch_\\w+|e[\\w-]+\\.[\\w-]+\\.[\\w-]*)$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", \`\${tokenFile} contains neither an access token nor a JWT\`);
+    }
+    return text;
+  }
+
+  #readTls() {
+    const { tls, tlsFiles, clusterKey } = this.#settings;
+    if (!tls) return undefined;
+    const given = { ...tls };
+    for (const [option, file] of Object.entries(tlsFiles)) {
+      given[option] = readText(file);
+      if (given[option]?.includes("-----END ") === false) {
+        throw new ConchError("INVALID_ARGUMENT", \`\${file} contains no certificate or key in PEM format\`);
+      }
+    }
+    if (clusterKey) Object.assign(given, { ca: toPem("CERTIFICATE", trustAnchor(clusterKey)), servername: clusterServerName });
+    return tlsOptions(given);
+  }
+}
+
+/** The reason why a client with a cluster key cannot verify a node. */
+const wrongClusterKey =
+  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
+  "rotated; get a new URL with conch access";
+
+/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
+const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
+
+// The addresses of nodes, as users write them.
+
+
+/** The address of a node. */
+class Endpoint {
+  /** @param {string} given host:port, or the URL of a node. */
+  constructor(given) {
+    this.text = given.replace(/^https?:\\/\\/(.*?)\\/?$/i, "$1");
+    const [, ipv6, name, port] = /^(?:\\[([^\\]]+)\\]|([^:/\\s]+)):(\\d{1,5})$/.exec(this.text) ?? [];
+    if (!(Number(port) > 0 && Number(port) < 65536)) {
+      throw new ConchError("INVALID_ARGUMENT", \`endpoint \${JSON.stringify(given)}: want host:port\`);
+    }
+    this.host = ipv6 ?? name;
+    this.port = Number(port);
+  }
+
+  get isLoopback() {
+    return this.host === "localhost" || this.host === "::1" || (node_net.isIPv4(this.host) && this.host.startsWith("127."));
+  }
+}
+
+// The IP addresses of a client's endpoints, and why they have failed. Each address of a name counts as a node.
+
+
+const maxEndpoints = 128;
+const lookupIntervalMs = 1_000; // between the lookups of a name, which happen only while the client needs a connection
+const firstLookupMs = 250; // for which the endpoints after a name wait for its lookup
+const failureMemoryMs = 30_000; // for which other addresses are preferred to one that has failed
+
+/** @type {Map<string, Promise<string[]>>} */
+const lookups = new Map(); // in progress, by name
+
+/**
+ * Returns the addresses of a name. All clients share one lookup of each name, because Node runs only two lookups at a time:
+ * repeated lookups of one name that hangs would block those of all other names.
+ * @param {string} host
+ */
+function lookUp(host) {
+  /** @type {Promise<string[]>} */
+  const running =
+    lookups.get(host) ??
+    new Promise((resolve, reject) => {
+      node_dns.lookup(host, { all: true }, (error, found) => (error ? reject(error) : resolve(found.map(({ address }) => address))));
+    }).finally(() => lookups.delete(host));
+  lookups.set(host, running);
+  return running;
+}
+
+/** One IP address of an endpoint. */
+class Address {
+  /** The address has responded with HTTP, so the next connection asks for a WebSocket. */
+  isHttpProxy = false;
+  failedAt = -Infinity;
+  /** Before this time, the address gets no further connection. */
+  retryAt = -Infinity;
+  /** The failures since a node last responded here. */
+  failures = 0;
+
+  /** @param {Endpoint} endpoint @param {string} ip */
+  constructor(endpoint, ip) {
+    this.endpoint = endpoint;
+    this.ip = ip;
+  }
+}
+
+/** @typedef {{ endpoint: Endpoint, addresses: Address[], lookedUpAt: number, isLookingUp: boolean, problem: string }} Entry */
+
+/** @param {string} text @returns {Entry} */
+function newEntry(text) {
+  const endpoint = new Endpoint(text);
+  const addresses = node_net.isIP(endpoint.host) ? [new Address(endpoint, endpoint.host)] : [];
+  return { endpoint, addresses, lookedUpAt: addresses.length ? Infinity : -Infinity, isLookingUp: false, problem: "" };
+}
+
+/** The endpoints in the order of preference. A name keeps its addresses while the name server fails. */
+class Addresses {
+  #entries;
+  #onLookup;
+
+  /** @param {string[]} endpoints @param {() => void} onLookup Is called when a name gets its first addresses. */
+  constructor(endpoints, onLookup) {
+    this.#entries = [...new Set(endpoints)].map(newEntry);
+    this.#onLookup = onLookup;
+  }
+
+  /** Whether the client has only one endpoint, which may be a load balancer. */
+  get mayBeBalanced() {
+    return this.#entries.length === 1;
+  }
+
+  /** Whether every endpoint has failed since a node last responded. */
+  get haveAllFailed() {
+    return this.#entries.every(({ problem, addresses }) => problem && addresses.every(({ failures }) => failures));
+  }
+
+  /** Returns the known addresses in the order of their endpoints, and refreshes those of names. @param {number} time */
+  list(time) {
+    for (const entry of this.#entries) {
+      if (!entry.isLookingUp && time >= entry.lookedUpAt + lookupIntervalMs) this.#refresh(entry);
+    }
+    const awaited = this.#entries.findIndex(({ addresses, problem, lookedUpAt }) => {
+      return !addresses.length && !problem && time < lookedUpAt + firstLookupMs;
+    });
+    return this.#entries.slice(0, awaited < 0 ? undefined : awaited).flatMap(({ addresses }) => addresses);
+  }
+
+  /** Returns the position of an address's endpoint in the order of preference. @param {Address} address */
+  rank(address) {
+    return this.#entries.findIndex(({ endpoint }) => endpoint === address.endpoint);
+  }
+
+  /** @param {Address} address @param {string} problem */
+  noteFailure(address, problem) {
+    address.failures++;
+    address.failedAt = now();
+    address.retryAt = address.failedAt + retryPauseMs(address.failures);
+    const entry = this.#entries[this.rank(address)];
+    if (entry) entry.problem = problem;
+  }
+
+  /** @param {Address} address */
+  noteSuccess(address) {
+    address.failures = 0;
+    for (const entry of this.#entries) entry.problem = "";
+  }
+
+  /** Prefers the nodes that have the cell. The known ones among them keep their order. @param {string[]} endpoints */
+  redirect(endpoints) {
+    const known = this.#entries.map(({ endpoint }) => endpoint.text);
+    const hosts = this.#entries.filter(({ endpoint }) => endpoints.includes(endpoint.text));
+    const added = endpoints.filter((text) => !known.includes(text)).map(newEntry);
+    this.#entries = [...new Set([...hosts, ...added, ...this.#entries])].slice(0, maxEndpoints);
+  }
+
+  /** Says why each endpoint has failed. Endpoints with the same reason share one entry. */
+  describeProblems() {
+    /** @type {Map<string, string[]>} */
+    const byReason = new Map();
+    for (const { endpoint, problem, addresses } of this.#entries) {
+      const reason = (problem || (addresses.length ? "no response" : "the lookup of the name hangs")).replace(\` \${endpoint.text}\`, "");
+      byReason.set(reason, [...(byReason.get(reason) ?? []), endpoint.text]);
+    }
+    const parts = [...byReason].map(([reason, nodes]) => \`\${nodes.join(", ")} \${nodes.length > 1 ? "do" : "does"} not answer: \${reason}\`);
+    return parts.join("; ");
+  }
+
+  /** @param {Entry} entry */
+  async #refresh(entry) {
+    const { endpoint, addresses } = entry;
+    entry.isLookingUp = true;
+    entry.lookedUpAt = now();
+    try {
+      const found = await lookUp(endpoint.host);
+      entry.addresses = found.map((ip) => addresses.find((known) => known.ip === ip) ?? new Address(endpoint, ip));
+    } catch (error) {
+      entry.problem = messageOf(error);
+    }
+    entry.isLookingUp = false;
+    entry.lookedUpAt = now();
+    if (!addresses.length) this.#onLookup();
+  }
+}
+
+// The credentials of a client's connections: their renewal, their rejection, and the warning before they expire.
+
+
+const minRenewalMs = 250;
+const maxRenewalMs = 3_600_000; // so that the node can say that a credential has begun to expire soon
+const renewalRetryMs = 5_000;
+const finalNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
+
+/** Reads the credentials for each connection, and again at half of their remaining lifetime. */
+class Authentication {
+  #settings;
+  #credentials;
+  #expiresAt = Infinity;
+  #expiresSoon = false;
+  #warnAt = -Infinity;
+
+  /** @param {ReturnType<typeof readSettings>} settings */
+  constructor(settings) {
+    this.#settings = settings;
+    this.#credentials = new Credentials(settings);
+  }
+
+  /** @param {Endpoint} endpoint @returns {{ failure?: Failure, token?: string, tls?: object }} */
+  credentialsFor(endpoint) {
+    try {
+      const credentials = this.#credentials.read();
+      if (!credentials.token || credentials.tls || endpoint.isLoopback || this.#settings.insecure) return credentials;
+      const message = \`the access token does not go to \${endpoint.text} without TLS: set CONCH_CACERT\`;
+      return { failure: { code: "INVALID_ARGUMENT", message } };
+    } catch (error) {
+      // The files are probably being renewed, so the connection is tried again.
+      return { failure: { code: "NETWORK", message: \`the access token or the certificate cannot be read: \${messageOf(error)}\` } };
+    }
+  }
+
+  /** Reports whether a new connection would have other credentials than a link. @param {Link} link */
+  isOutdated(link) {
+    const { failure, token, tls } = this.credentialsFor(link.address.endpoint);
+    return !failure && (token !== link.credentials.token || tls !== link.credentials.tls);
+  }
+
+  /** Presents the newest token. false: a new certificate needs a new connection. @param {Link} link @param {number} time */
+  renew(link, time) {
+    const { token, tls } = this.credentialsFor(link.address.endpoint);
+    if (!token && tls && tls !== link.credentials.tls) return false;
+    link.authenticateAt = time + renewalRetryMs;
+    link.send({ id: authenticateID, authenticate: { cell: this.#settings.cell, credential: token } });
+    return true;
   }
 
   /**
-   * Runs a call of the public API, with a signal that also aborts when the client is closed.
-   * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
+   * Notes what a node has said about the credential of a link.
+   * @param {Link} link @param {number} time @param {number} [leftMs] It is 0 if the credential never expires. @param {boolean} [isSoon]
    */
-  async call(callerSignal, run) {
-    this.signal.throwIfAborted();
-    const { signal, unlink } = linkSignals(this.signal, callerSignal);
-    const running = run(signal);
-    this.#calls.add(running);
-    try {
-      return await running;
-    } finally {
-      this.#calls.delete(running);
-      unlink();
+  onAccepted(link, time, leftMs = 0, isSoon = false) {
+    const expiresAt = leftMs ? time + leftMs : Infinity;
+    // A credential that was read again, and still ends at about the same time, is not being renewed.
+    const isUnrenewed = Math.abs(expiresAt - this.#expiresAt) < leftMs / 4;
+    this.#expiresSoon = isSoon || (isUnrenewed && leftMs <= finalNoticeMs);
+    this.#expiresAt = expiresAt;
+    link.authenticateAt = leftMs ? time + Math.min(Math.max(minRenewalMs, leftMs / 2), maxRenewalMs) : Infinity;
+  }
+
+  /** Returns a warning if one is due. @param {Link} link @param {string} name Of a lock at risk. @param {number} time */
+  takeWarning(link, name, time) {
+    if (!this.#expiresSoon || time < this.#warnAt) return undefined;
+    const leftMs = Math.max(0, this.#expiresAt - time);
+    this.#warnAt = time + Math.max(finalNoticeMs, leftMs / 2);
+    const kind = link.credentials.token ? "credential" : "client certificate";
+    return \`the \${kind} expires in \${Math.round(leftMs / 1000)} s: renew it, or \${JSON.stringify(name)} will be lost\`;
+  }
+}
+
+// The choice of a node. Only the probe judges a node, so a crash, a hang and a lost quorum all get the same reaction:
+//
+// 1. The current link is probed every 3 s, behind each keep-alive, and when a request is slow.
+// 2. While that probe is overdue, a search asks the standby, and then dials one address at each step. The first answer wins.
+// 3. A client with sessions keeps one standby. Every client returns to an earlier endpoint of its list after 30 s.
+
+
+const probeIntervalMs = 3_000;
+const slowRequestMs = 250; // after which a request causes a probe
+const minStepMs = 250; // between the dials of a search
+const maxStepMs = 1_000;
+const maxProbeTimeoutMs = 4_000;
+const balancerStepMs = 200; // between the dials of a lone address, which may lead to a different node each time
+const maxBalancerLinks = 12;
+const rejectionPauseMs = 2_000; // between connections whose credential or cell the cluster rejects
+const standbyCheckMs = 30_000;
+const maxStandbyDelayMs = 100_000;
+
+/** The errors of a connection that every node would repeat. */
+const rejections = ["UNAUTHENTICATED", "PERMISSION_DENIED", "CELL_NOT_FOUND", "INVALID_ARGUMENT"];
+
+/** Keeps a link to a node that has a quorum. */
+class Router {
+  /** The link that carries the requests. @type {Link | undefined} */
+  current;
+  /** When a node last sent anything. */
+  heardAt = -Infinity;
+  /** Since when no node with a quorum has answered, although the client has asked. */
+  outageBeganAt = Infinity;
+  /** The last error of a node in this outage. @type {Failure | undefined} */
+  nodeError;
+  /** Why the cluster rejects the client, until it accepts a connection. @type {Failure | undefined} */
+  rejection;
+
+  #engine;
+  #addresses;
+  #authentication;
+  /** @type {Link[]} */
+  #links = [];
+  #isSearching = false;
+  #searchDials = 0;
+  #dialAt = -Infinity;
+  #standbyAt = Infinity;
+  #standbyDelayMs = 0;
+  #returnAt = Infinity; // when an earlier endpoint is tried again
+  /** @type {Link | undefined} */
+  #returning; // the link to that endpoint, which replaces the current link if it answers
+  #lastNode = ""; // the endpoint at which a current link last answered
+  #lastProblem = ""; // why the client has left that node
+  #hasWrongKey = false; // the cluster key has not matched a node
+
+  /** @param {Engine} engine */
+  constructor(engine) {
+    this.#engine = engine;
+    this.#addresses = new Addresses(engine.settings.endpoints, () => engine.run(() => this.dialSoon()));
+    this.#authentication = new Authentication(engine.settings);
+  }
+
+  /** Returns the error for a task that no node has served. @returns {Failure} */
+  describeOutage() {
+    const source = this.#engine.settings.clusterKey ? "CONCH_URL" : "CONCH_ENDPOINTS";
+    return { code: "UNAVAILABLE", message: \`\${this.#addresses.describeProblems()}; the nodes are named in \${source}\` };
+  }
+
+  /** Lets a search continue without its pause. */
+  dialSoon() {
+    this.#dialAt = -Infinity;
+  }
+
+  /** @param {() => void} action */
+  run(action) {
+    this.#engine.run(action);
+  }
+
+  flush() {
+    for (const link of this.#links) link.flush();
+  }
+
+  /** Closes all links. A task would cause a new one. */
+  disconnect() {
+    for (const link of this.#links) this.#drop(link);
+  }
+
+  /** Closes all links, and pauses before their addresses are tried again. */
+  abandonLinks() {
+    for (const link of this.#links) this.onFailure(link, { code: "NETWORK", message: "the client cannot handle a response" });
+  }
+
+  /** Does not count a pause of the process as the silence of a node. @param {number} pausedMs */
+  excuse(pausedMs) {
+    for (const link of this.#links) if (link.probedAt !== undefined) link.probedAt += pausedMs;
+  }
+
+  /** Reconnects if that would present other credentials, and reports whether it does. @param {Link} link */
+  reloadCredentials(link) {
+    const isOutdated = this.#authentication.isOutdated(link);
+    if (isOutdated) this.#drop(link);
+    return isOutdated;
+  }
+
+  /** Does what is due, and returns when more is due. @param {number} time */
+  tick(time) {
+    let dueAt = Infinity;
+    for (const link of this.#links) dueAt = Math.min(dueAt, this.#maintain(link, time));
+    if (!this.#engine.dispatcher.tasks.size) {
+      this.#isSearching = false;
+      this.outageBeganAt = Infinity;
+      return dueAt;
+    }
+    const link = this.current;
+    if (link?.answeredAt !== undefined && link.probedAt === undefined) {
+      dueAt = Math.min(dueAt, this.#dialSpare(link, time));
+      const waitingSince = Math.max(link.answeredAt, this.#engine.dispatcher.oldestRequestAt());
+      const probeAt = Math.min(link.answeredAt + probeIntervalMs, waitingSince + slowRequestMs);
+      if (time < probeAt) return Math.min(dueAt, probeAt);
+      link.probe();
+    }
+    if (!this.#isSearching) {
+      const overdueAt = link ? this.#overdueAt(link, time) : time;
+      if (time < overdueAt) return Math.min(dueAt, overdueAt);
+      this.#beginSearch(time);
+    }
+    if (time >= this.#dialAt) this.#dialNext(time);
+    return this.#isSearching ? Math.min(dueAt, this.#dialAt) : time;
+  }
+
+  /** @param {Link} link @param {Message} response */
+  onResponse(link, response) {
+    if (!this.#links.includes(link)) return;
+    const { id, error, hello, authenticate } = response;
+    const time = now();
+    this.heardAt = time;
+    const isSpare = link !== this.current && !this.#isSearching;
+    const failsProbe = id === probeID && (isSpare || rejections.includes(error?.code));
+    if (error && (id === helloID || error.code === "CELL_ELSEWHERE" || failsProbe)) {
+      this.onFailure(link, error);
+    } else if (id === helloID) {
+      link.hello = hello;
+      this.#authentication.onAccepted(link, time, hello.credentialExpiresInMs, hello.credentialExpiresSoon);
+    } else if (id === authenticateID) {
+      if (!error) this.#authentication.onAccepted(link, time, authenticate.expiresInMs, authenticate.expiresSoon);
+      this.#warnOfExpiry(link, time);
+    } else if (id !== probeID) {
+      if (link === this.current) this.#engine.dispatcher.onResponse(link, response, time);
+    } else if (!error || error.code === "OVERLOADED") {
+      this.#onAnswer(link, time);
+    } else {
+      this.nodeError = error;
+      this.#lastProblem = \`\${error.message} (\${error.code})\`;
+      link.probeAgainAt = time + minStepMs; // another probe costs the node far less than another handshake
     }
   }
 
-  /** Implements Client.close. */
-  async close() {
-    this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
-    const flushed = keepingProcessAlive(this.cleanups.flush(this.transport.timeoutMs()));
-    for (const hold of this.held) {
-      hold.end("CLOSED", "the client is closed");
-      if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
+  /** @param {Link} link @param {Failure} failure */
+  onFailure(link, failure) {
+    if (!this.#links.includes(link)) return;
+    const { address } = link;
+    if (link === this.current) this.#lastProblem = failure.message;
+    this.#drop(link);
+    // Until a WebSocket has worked, the two forms take turns, because a balancer of TCP may have sent an error page.
+    address.isHttpProxy = failure.code === "HTTP_PROXY" || (address.isHttpProxy && link.hasSent);
+    if (failure.code === "HTTP_PROXY" || (failure.code === "UNAUTHENTICATED" && this.#authentication.isOutdated(link))) this.dialSoon();
+    else this.#noteFailure(address, failure);
+  }
+
+  /** @param {Address} address @param {Failure} failure */
+  #noteFailure(address, failure) {
+    if (rejections.includes(failure.code) && !this.current) {
+      this.rejection = failure;
+      this.#dialAt = now() + jitter(rejectionPauseMs);
+      this.#engine.dispatcher.reject(failure);
+      return;
     }
-    await new Promise((resolve) => {
-      const timer = setTimeout(resolve, closeGraceMs);
-      Promise.allSettled(this.#calls)
-        .then(resolve)
-        .finally(() => clearTimeout(timer));
+    const isWrongKey = Boolean(this.#engine.settings.clusterKey && failure.cause && isUnverified(failure.cause));
+    this.#hasWrongKey ||= isWrongKey;
+    this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : failure.message);
+    if (failure.code !== "NETWORK" && (this.#isSearching || !this.current)) this.nodeError = failure;
+    if (failure.code === "CELL_ELSEWHERE") this.#addresses.redirect(failure.endpoints ?? []);
+    if (this.#hasWrongKey && !this.#lastNode && this.#addresses.haveAllFailed) this.#engine.dispatcher.reject(this.describeOutage());
+    this.dialSoon();
+  }
+
+  /** Renews, repeats or gives up what a link is due for, and returns when to look again. @param {Link} link @param {number} time */
+  #maintain(link, time) {
+    const isCurrent = link === this.current;
+    if (time >= link.authenticateAt && !this.#authentication.renew(link, time)) {
+      this.#drop(link);
+      return time;
+    }
+    if (time >= link.probeAgainAt) {
+      link.probeAgainAt = Infinity;
+      link.send({ id: probeID, whoAmI: {} });
+      // A node that responds keeps its link, unless a new connection may lead to another node.
+      if (this.#isSearching && !this.#addresses.mayBeBalanced) link.probedAt = time;
+    }
+    if (!isCurrent && time >= (link.answeredAt ?? Infinity) + standbyCheckMs) {
+      if (this.#engine.renewals.hasSessions) link.probe();
+      else this.#drop(link);
+    }
+    const silentAt = Math.max(link.probedAt ?? Infinity, link.transferringUntil) + silenceTimeoutMs * (isCurrent ? 2 : 1);
+    if (time >= silentAt) this.onFailure(link, { code: "NETWORK", message: "no response" });
+    return Math.min(link.authenticateAt, link.probeAgainAt, silentAt);
+  }
+
+  /** Returns the time between two steps of a search. It is short for a caller, and as long as the sessions allow for a fleet. */
+  #stepMs() {
+    const { hasSessions, shortestTtlMs } = this.#engine.renewals;
+    return hasSessions ? Math.min(Math.max(minStepMs, shortestTtlMs / 10), maxStepMs) : minStepMs;
+  }
+
+  /** Returns when the probe in flight starts a search. @param {Link} link @param {number} time */
+  #overdueAt(link, time) {
+    const stepMs = this.#stepMs();
+    let timeoutMs = Math.min(Math.max(2 * minStepMs, stepMs, 2 * link.latencyMs), maxProbeTimeoutMs);
+    if (link.answeredAt === undefined) timeoutMs = this.#addresses.mayBeBalanced ? maxStepMs : minStepMs;
+    const overdueAt = (link.probedAt ?? time) + timeoutMs;
+    if (link.transferringUntil <= overdueAt) return overdueAt;
+    // Another link would only start a large value again, so the transfer gets its time until a deadline is near.
+    return Math.max(overdueAt, Math.min(link.transferringUntil, this.#engine.renewals.earliestDeadline() - 2.5 * stepMs));
+  }
+
+  /** @param {number} time */
+  #beginSearch(time) {
+    const standbys = this.#links.filter((link) => link !== this.current && link.answeredAt !== undefined);
+    for (const link of standbys) link.probe();
+    this.#isSearching = true;
+    this.#searchDials = 0;
+    if (standbys.length) this.#dialAt = time + 2 * this.#stepMs(); // the standby may have to wait for an election
+    if (this.outageBeganAt !== Infinity) return;
+    this.outageBeganAt = this.current?.probedAt ?? time;
+    this.#engine.dispatcher.expireAt(time);
+  }
+
+  /** Takes one step of a search. @param {number} time */
+  #dialNext(time) {
+    const all = this.#addresses.list(time);
+    const isBalancer = all.length === 1 && this.#addresses.mayBeBalanced;
+    const mayShare = isBalancer && this.#links.length < maxBalancerLinks;
+    const unused = all.filter((address) => mayShare || !this.#links.some((link) => link.address === address));
+    const address = leastRecentlyFailed(unused.filter(({ retryAt }) => time >= retryAt), time);
+    if (!address) {
+      this.#dialAt = Math.min(time + minStepMs, ...unused.map(({ retryAt }) => retryAt));
+      return;
+    }
+    const isFirst = !this.#links.length && !this.#engine.renewals.hasSessions && !this.rejection && all.every(({ failures }) => !failures);
+    const balancerMs = ++this.#searchDials < maxBalancerLinks ? balancerStepMs : silenceTimeoutMs / 2;
+    this.#dialAt = time + (isBalancer ? balancerMs : this.#stepMs());
+    const link = this.#dial(address, false);
+    if (!link || !isFirst) return;
+    // Requests travel behind Hello, which saves a round trip. They may do so on only one connection.
+    this.#isSearching = false;
+    this.dialSoon();
+    this.#use(link);
+  }
+
+  /** Opens a standby, or tries an earlier endpoint. Returns when either is due. @param {Link} current @param {number} time */
+  #dialSpare(current, time) {
+    if (this.#links.length > 1 || !this.#engine.renewals.hasSessions) this.#standbyAt = Infinity;
+    else if (this.#standbyAt === Infinity) this.#standbyAt = time + this.#standbyDelayMs * (1 + 4 * Math.random());
+    if (time >= this.#returnAt) {
+      const rank = this.#addresses.rank(current.address);
+      const earlier = this.#addresses.list(time).filter((address) => this.#addresses.rank(address) < rank);
+      const address = leastRecentlyFailed(earlier, -Infinity); // so that they take turns
+      this.#returnAt = rank > 0 ? time + failureMemoryMs : Infinity;
+      this.#returning = address && this.#dial(address, true);
+    } else if (time >= this.#standbyAt) {
+      const others = this.#addresses.list(time).filter((address) => address !== current.address);
+      const shuffled = others.map((address) => ({ address, order: Math.random() })).sort((a, b) => a.order - b.order);
+      this.#standbyDelayMs = Math.min(2 * this.#standbyDelayMs, maxStandbyDelayMs); // with a single node, no standby lasts
+      this.#standbyAt = Infinity;
+      this.#dial(leastRecentlyFailed(shuffled.map(({ address }) => address), time) ?? current.address, true);
+    }
+    return Math.min(this.#standbyAt, this.#returnAt);
+  }
+
+  /** @param {Address} address @param {boolean} isStandby */
+  #dial(address, isStandby) {
+    const { failure, ...credentials } = this.#authentication.credentialsFor(address.endpoint);
+    if (failure) {
+      this.#noteFailure(address, failure);
+      return undefined;
+    }
+    const link = new Link(this, address, credentials, { cell: this.#engine.settings.cell, isStandby });
+    this.#links = [...this.#links, link];
+    return link;
+  }
+
+  /** Handles a successful probe. @param {Link} link @param {number} time */
+  #onAnswer(link, time) {
+    link.latencyMs = link.answeredAt === undefined ? 0 : time - (link.probedAt ?? time);
+    link.probedAt = undefined;
+    link.answeredAt = time;
+    const { current } = this;
+    if (link !== current && (!current || this.#isSearching || link === this.#returning)) {
+      if (current && this.#isSearching) this.#addresses.noteFailure(current.address, "no response");
+      if (current) this.#drop(current);
+      this.#use(link);
+    } else if (this.#isSearching) {
+      this.#engine.renewals.renewAll(time); // the node may have lost keep-alives with its leader
+    }
+    if (link !== current || this.#isSearching) this.#dropSurplus();
+    if (link === this.current) this.#onServed(link, time);
+  }
+
+  /** Ends the outage, if there is one. @param {Link} link @param {number} time */
+  #onServed(link, time) {
+    const { dispatcher } = this.#engine;
+    const node = link.address.endpoint.text;
+    if (this.#lastNode && node !== this.#lastNode) {
+      dispatcher.log({ message: \`switched from node \${this.#lastNode} to \${node}\${this.#lastProblem && \`: \${this.#lastProblem}\`}\` });
+    }
+    if (this.outageBeganAt !== Infinity) dispatcher.expireAt(time);
+    this.#addresses.noteSuccess(link.address);
+    this.#lastNode = node;
+    this.#lastProblem = "";
+    this.#isSearching = false;
+    this.dialSoon();
+    this.outageBeganAt = Infinity;
+    this.nodeError = undefined;
+    this.rejection = undefined;
+    this.#warnOfExpiry(link, time);
+  }
+
+  /** @param {Link} link @param {number} time */
+  #warnOfExpiry(link, time) {
+    const name = this.#engine.renewals.anyName();
+    const message = name === undefined ? undefined : this.#authentication.takeWarning(link, name, time);
+    if (message) this.#engine.dispatcher.log({ message, code: "CREDENTIAL_EXPIRES" });
+  }
+
+  /** Keeps the best link to another node as the standby, if there are sessions. */
+  #dropSurplus() {
+    const others = this.#links.filter((link) => link !== this.current);
+    const useful = others.filter(({ hello }) => this.#engine.renewals.hasSessions && (!hello || hello.node !== this.current?.hello?.node));
+    const standby = useful.find((link) => link.probedAt === undefined) ?? useful.find((link) => link.hello) ?? useful[0];
+    for (const link of others) if (link !== standby) this.#drop(link);
+  }
+
+  /** @param {Link} link */
+  #drop(link) {
+    this.#links = this.#links.filter((other) => other !== link); // a copy, because callers iterate
+    link.close();
+    if (link !== this.current) return;
+    this.current = undefined;
+    this.#engine.dispatcher.detach(link);
+  }
+
+  /** @param {Link} link */
+  #use(link) {
+    const time = now();
+    this.current = link;
+    this.#returning = undefined;
+    this.#standbyDelayMs = maxStepMs;
+    this.#standbyAt = Infinity;
+    this.#returnAt = time + failureMemoryMs * (1 + Math.random() / 5);
+    this.#engine.renewals.renewAll(time); // before the sessions attach, which takes long if they are many
+    this.#engine.dispatcher.advanceAll();
+  }
+}
+
+/** Returns the first address without a recent failure, or the oldest failure. @param {Address[]} addresses @param {number} time */
+function leastRecentlyFailed(addresses, time) {
+  const failedAt = (/** @type {Address} */ address) => Math.max(address.failedAt, time - failureMemoryMs);
+  return addresses.length ? addresses.reduce((best, other) => (failedAt(other) < failedAt(best) ? other : best)) : undefined;
+}
+
+// The loop that owns the sockets, timers and state of one cluster's clients. It runs no code of the user.
+
+
+const maxSleepMs = 1_000; // a longer timer would stand still while the machine is suspended
+const minStallMs = 100; // by which a timer must be late to show that the process was paused
+const idleTimeoutMs = 60_000; // after which an engine without tasks ends
+
+/** Serves the clients that have equal settings. Every reaction to a caller, a socket or the timer goes through run. */
+class Engine {
+  /** For how long the process was paused in total. */
+  stalledMs = 0;
+  /** When the last long pause ended. The timeouts of calls start again then. */
+  resumedAt = -Infinity;
+  /** Until when sessions open without their claims, because a node has rejected the combination. */
+  separateClaimsUntil = -Infinity;
+  /** The tasks that close a session that no caller waits for. @type {Set<Task>} */
+  emptySessions = new Set();
+
+  #isStepDue = false;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+  #timerAt = Infinity;
+  #usedAt = now(); // when the engine last had a task
+
+  /** @param {Host} host @param {ReturnType<typeof readSettings>} settings */
+  constructor(host, settings) {
+    this.host = host;
+    this.settings = settings;
+    /** @type {Dispatcher} */
+    this.dispatcher = new Dispatcher(this);
+    /** @type {Renewals} */
+    this.renewals = new Renewals(this);
+    /** @type {Router} */
+    this.router = new Router(this);
+  }
+
+  /** @param {Task} task */
+  add(task) {
+    this.host.tasks.set(task.id, task);
+    if (this.router.rejection) this.router.dialSoon(); // the credential may have been replaced
+    this.dispatcher.add(task);
+  }
+
+  /** @param {Task} task */
+  remove(task) {
+    this.host.tasks.delete(task.id);
+    this.emptySessions.delete(task);
+    this.dispatcher.remove(task);
+  }
+
+  /** Runs an action, and then a step. The step waits for the end of the event loop's turn, so that many actions share one write. */
+  run(/** @type {() => void} */ action) {
+    this.#guard(() => {
+      this.#noteStall();
+      action();
     });
-    await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
-    await Promise.all(this.releases);
-    await Promise.all([...closingSessions, flushed]);
-    await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
-    this.monitor.abandonPolls();
-    this.keepAlives.standby.close();
-    this.transport.closeIdleConnections();
+    if (this.#isStepDue) return;
+    this.#isStepDue = true;
+    node_timers.setImmediate(() => {
+      this.#isStepDue = false;
+      this.#guard(() => this.#step());
+      this.host.flush();
+    });
+  }
+
+  /** An exception must not end all renewals. A new link asks every task again. @param {() => void} action */
+  #guard(action) {
+    try {
+      action();
+    } catch (/** @type {any} */ error) {
+      this.dispatcher.log({ code: "INTERNAL", message: \`reconnecting after an error in the client, which is a bug: \${error?.stack}\` });
+      this.router.abandonLinks();
+      this.#wakeAt(now() + minStallMs);
+    }
+  }
+
+  #noteStall() {
+    const time = now();
+    const lateMs = time - this.#timerAt;
+    if (lateMs < minStallMs) return;
+    this.#timerAt = Infinity; // so that the pause counts once
+    this.stalledMs += lateMs;
+    if (lateMs >= maxSleepMs) this.resumedAt = time;
+    this.router.excuse(lateMs);
+  }
+
+  #step() {
+    const { dispatcher, renewals, router } = this;
+    const time = now();
+    dispatcher.sweep(time);
+    renewals.tick(time);
+    dispatcher.sendRequests(time);
+    const routerAt = router.tick(time);
+    router.flush();
+    if (dispatcher.tasks.size) {
+      this.#usedAt = time;
+    } else if (time >= this.#usedAt + idleTimeoutMs) {
+      router.disconnect();
+      return this.host.retire(this);
+    }
+    const dueAt = Math.min(time + maxSleepMs, routerAt, dispatcher.dueAt, renewals.tick(time));
+    if (dueAt <= time) this.run(() => {});
+    else this.#wakeAt(dueAt);
+  }
+
+  /** @param {number} time */
+  #wakeAt(time) {
+    if (time >= this.#timerAt) return;
+    node_timers.clearTimeout(this.#timer);
+    this.#timerAt = time;
+    const wake = () => {
+      this.#timerAt = Infinity;
+    };
+    this.#timer = node_timers.setTimeout(() => this.run(wake), Math.ceil(time - now())).unref();
   }
 }
 
@@ -3415,9 +3071,676 @@ class Core {
 const maxLabels = 16;
 const maxLabelBytes = 1024;
 
+/**
+ * Adds default labels to the labels that the user has given, as far as the cluster's limits allow.
+ * @param {Record<string, string>} given @param {Record<string, string>} defaults
+ */
+function withDefaultLabels(given, defaults) {
+  let count = Object.keys(given).length;
+  if (!count) return defaults;
+  const labels = { ...given };
+  let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
+  for (const [key, value] of Object.entries(defaults)) {
+    const size = Buffer.byteLength(key + value);
+    if (key in labels || count >= maxLabels || bytes + size > maxLabelBytes) continue;
+    labels[key] = value;
+    count++;
+    bytes += size;
+  }
+  return labels;
+}
+
+// One request for a lock or a leadership, with a session of its own: open, attach, claim, and write. Closing follows it.
+
+
+const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
+const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
+const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
+const renewalDelayMs = 20; // by which an early keep-alive waits for other sessions that need one
+
+/**
+ * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
+ * and its place through an outage. Once the session has ended for its caller, it gets no keep-alive.
+ */
+class Session extends Task {
+  /** The cluster's ID of the session; 0 until it is known. */
+  sessionID = 0;
+  /** When the newest request was sent that the cluster has counted as a sign of life. */
+  renewedAt = -Infinity;
+  /** Until when the session is safe without another keep-alive. */
+  deadline = -Infinity;
+  /** The OpenSession without the claim. With its nonce, a repeated request opens one session. @type {Message} */
+  opening;
+  /** How many OpenSession requests a node may have received. */
+  opens = 0;
+  /** The cluster may have the claim. */
+  mayHaveClaim = false;
+  /** The number of the last request that changes something. */
+  sequence = claimSequence;
+  /** The names of the granted locks. @type {string[]} */
+  names = [];
+  token = 0;
+
+  #command;
+  #waitDeadline;
+  #opensWithClaim;
+  /** @type {Task[] | undefined} */
+  #awaitedCloses; // the empty sessions that may fill the quota; undefined if none was closing when the session was requested
+  /** @type {Link | undefined} */
+  #knownLink; // on which the nonce was last confirmed
+  /** @type {number | bigint} */
+  #life = 0; // of that link
+  #isAttached = false; // the current link has told the claim's state, and delivers its events
+  #isClaimed = false; // the cluster has accepted the claim
+  #claimSentAt = Infinity; // no later than the request that the grant's atMostMs counts from
+  #hasRepeatedClaim = false;
+  /** @type {Message | undefined} */
+  #grant;
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #isHeld = false; // the caller has got the grant
+  #endedAt = Infinity;
+  #stalledMs = 0; // the engine's total at the last renewal
+  /** @type {{ id: number, operation: string, body: Message, isSent?: boolean, outcome?: Message }[]} */
+  #writes = []; // they go one by one
+  /** @type {Message | undefined} */
+  #close; // how the caller has given the claim up
+
+  /** @param {Engine} engine @param {Command} command */
+  constructor(engine, command) {
+    super(engine, command);
+    this.#command = command;
+    /** @type {"acquire" | "campaign"} */
+    this.operation = command.operation;
+    /** @type {string} */
+    this.name = command.name;
+    /** The TTL that the client counts. @type {number} */
+    this.ttlMs = command.ttlMs;
+    /** @type {Message} */
+    this.claim = command.claim;
+    this.#waitDeadline = this.beganAt + (command.waitMs ?? Infinity);
+    this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
+    const nonce = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
+    this.opening = { nonce, ttlMs: Math.round(command.sessionTtlMs), labels: engine.host.labels };
+  }
+
+  get #hasEnded() {
+    return this.#endedAt !== Infinity;
+  }
+
+  /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
+  isKnownTo(link) {
+    return link === this.#knownLink || (this.#life !== 0 && this.#life === link.life);
+  }
+
+  /** @returns {Request | undefined} */
+  nextRequest() {
+    const [write] = this.#writes;
+    if (this.#hasEnded && !write) return undefined;
+    if (!this.sessionID) return this.#openRequest();
+    const session = this.sessionID;
+    if (!this.#isAttached) return ["attachSession", { session, nonce: this.opening.nonce }];
+    if (!this.#isClaimed) return [this.operation, { ...this.#claimRequest(), session, sequence: claimSequence }];
+    if (!write) return undefined;
+    if (!write.isSent) Object.assign(write.body, { session, acked: this.sequence, sequence: ++this.sequence });
+    write.isSent = true;
+    return [write.operation, write.body];
+  }
+
+  /** @param {string} operation @param {Message} result @param {Link} link @param {number} time */
+  receive(operation, result, link, time) {
+    if (operation === "openSession") this.#onOpened(result, link, time);
+    else if (operation === "attachSession") this.#onAttached(result, link, time);
+    else if (operation === this.operation) this.#onClaimState(result, time);
+    else this.#onWritten({ result }, operation === "txn" && !result.succeeded);
+  }
+
+  /** @param {string} operation @param {Failure} failure */
+  receiveError(operation, failure) {
+    if (operation === "openSession") {
+      this.#onOpenError(failure);
+    } else if (failure.code.startsWith("SESSION_")) {
+      this.onSessionEnd("the cluster has ended the session", false);
+    } else if (operation === "attachSession") {
+      this.fail(failure);
+      this.#dropWrites(failure);
+    } else if (operation === this.operation) {
+      this.mayHaveClaim &&= !failure.definite;
+      this.fail(failure);
+    } else {
+      this.#onWritten({ failure }, failure.code === "NOT_HOLDER");
+    }
+  }
+
+  /** @param {boolean} wasUnsent */
+  detach(wasUnsent) {
+    this.#isAttached = false;
+    if (wasUnsent && !this.sessionID) this.opens--;
+  }
+
+  /** @param {Engine} engine */
+  moveTo(engine) {
+    this.engine.renewals.remove(this);
+    super.moveTo(engine);
+    this.#stalledMs = engine.stalledMs;
+    if (this.sessionID && !this.#hasEnded) engine.renewals.add(this);
+  }
+
+  /** A session outlives the renewal of its credential, until its deadline. @param {Failure} failure */
+  reject(failure) {
+    if (!this.sessionID) this.fail(failure);
+  }
+
+  /** @param {number} time */
+  expire(time) {
+    if (this.#isHeld) return this.#expireHold(time);
+    if (this.#hasEnded) return Infinity;
+    const { waitMs, hasWaited } = this.#command;
+    const { rejection, nodeError } = this.engine.router;
+    if (!this.sessionID) {
+      // A first call fails in an outage, because its endpoints may be wrong.
+      if (hasWaited && time < this.#waitDeadline) return this.#waitDeadline;
+      return this.failWithoutService(time, Math.min(Math.max(silenceTimeoutMs, waitMs ?? Infinity), leaderlessTimeoutMs));
+    }
+    // The cluster ends the wait itself, unless it is unreachable.
+    const giveUpAt = Math.min(Math.max(this.deadline, this.#waitDeadline + silenceTimeoutMs), this.#waitDeadline + leaderlessTimeoutMs);
+    if (time >= giveUpAt || (rejection && time >= this.deadline)) {
+      this.fail(rejection ?? nodeError ?? this.lastError ?? this.engine.router.describeOutage());
+    }
+    return Math.min(giveUpAt, Math.max(this.deadline, time + 1_000));
+  }
+
+  /**
+   * Ends the claim for its caller, with the first reason. A claim that the caller has not got is withdrawn.
+   * @param {Failure} failure @param {boolean} [mayRequeue] The session was lost in an outage, so a waiter can ask again.
+   */
+  fail(failure, mayRequeue = false) {
+    if (this.#hasEnded) return;
+    this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
+    this.stop();
+    if (!this.#isHeld) this.close({ isOutage: !this.sessionID && retryableCodes.includes(failure.code) });
+  }
+
+  /** Stops the keep-alives. The session stays open until close, because its end would tell the cluster that the work has stopped. */
+  stop() {
+    if (this.#hasEnded) return;
+    this.#endedAt = now();
+    this.engine.renewals.remove(this);
+    if (this.#writes.length) this.engine.dispatcher.expireAt(this.#endedAt);
+    const unsent = this.#writes.splice(this.#writes[0]?.isSent ? 1 : 0);
+    for (const { id } of unsent) this.#settle(id, { failure: holdIsOver });
+  }
+
+  /** Releases or withdraws the claim. @param {Message} how See Closing. */
+  close(how) {
+    this.stop();
+    this.#close ??= how;
+    this.#closeWhenIdle();
+  }
+
+  /** Sends a write exactly once, after the earlier ones. @param {number} id @param {string} operation @param {Message} body */
+  write(id, operation, body) {
+    if (this.#hasEnded) return this.#settle(id, { failure: holdIsOver });
+    this.#writes.push({ id, operation, body });
+    this.engine.dispatcher.advance(this);
+  }
+
+  /** @param {number} sentAt When the keep-alive was sent that the cluster has acknowledged. @param {number} time */
+  onAlive(sentAt, time) {
+    this.renewedAt = Math.max(this.renewedAt, sentAt);
+    this.#extend(time);
+  }
+
+  /** @param {Message} event @param {number} time */
+  onClaimEvent({ error, granted, leads }, time) {
+    if (!error) return this.#onClaimState(granted ?? leads, time);
+    if (error.code === "SESSION_OVER") return; // SessionEnded follows, and has the reason
+    this.mayHaveClaim = Boolean(this.#grant); // a lost grant keeps its place until it is closed
+    this.fail(error);
+  }
+
+  /** @param {string} message @param {boolean} isExpired false: the cause is an operator, or unknown. */
+  onSessionEnd(message, isExpired) {
+    const time = now();
+    if (this.#isHeld) this.#expireHold(time);
+    this.fail({ code: "SESSION_OVER", message }, isExpired || time >= this.deadline);
+    this.#dropWrites(holdIsOver);
+  }
+
+  /** Tells the caller why the lock is about to be lost, because the caller may notice the deadline first. @param {number} time */
+  warnIfInDoubt(time) {
+    if (this.#isHeld && this.deadline - time < 0.4 * this.ttlMs) this.emit("doubt", { cause: this.#describeExpiry() });
+  }
+
+  /** @returns {Request | undefined} */
+  #openRequest() {
+    const { dispatcher, emptySessions } = this.engine;
+    if (this.#awaitedCloses?.some((closing) => emptySessions.has(closing))) {
+      dispatcher.retry(this, { code: "LIMIT_REACHED", message: "the quota of sessions is in use" });
+      return undefined;
+    }
+    if (!this.opens) {
+      this.#awaitedCloses ??= emptySessions.size ? [] : undefined;
+      this.renewedAt = now(); // of the first attempt, which may have opened the session
+      this.deadline = this.renewedAt + safeFraction * this.ttlMs;
+      this.opening.createdUnixMs = this.#opensWithClaim ? Date.now() : undefined;
+    }
+    this.opens++;
+    return ["openSession", this.#opensWithClaim ? { ...this.opening, [this.operation]: this.#claimRequest() } : this.opening];
+  }
+
+  /** Returns the claim without its session, and with the part of the wait that is left. */
+  #claimRequest() {
+    const { waitMs } = this.#command;
+    const time = now();
+    this.mayHaveClaim = true;
+    this.#claimSentAt = Math.min(this.#claimSentAt, time);
+    const leftMs = waitMs ? Math.min(Math.max(1, Math.ceil(this.#waitDeadline - time)), maxWaitMs) : 0;
+    return { ...this.claim, try: waitMs === 0, waitMs: leftMs, labels: withDefaultLabels(this.claim.labels, this.engine.host.labels) };
+  }
+
+  /** @param {Message} result @param {Link} link @param {number} time */
+  #onOpened(result, link, time) {
+    const isRepeated = this.opens > 1;
+    this.sessionID = result.session;
+    this.#knownLink = link;
+    this.#life = link.life;
+    this.#isAttached = !isRepeated; // the events of a repeated request may have gone to another connection
+    this.#stalledMs = this.engine.stalledMs;
+    this.engine.renewals.add(this);
+    this.engine.dispatcher.expireAt(Math.max(this.deadline, time + 1_000));
+    if (result[this.operation]) this.#onClaimState(result[this.operation], time);
+    else if (result.claimError?.code === "HELD") this.receiveError(this.operation, { ...result.claimError, definite: true });
+    // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+  }
+
+  /** @param {Failure} failure */
+  #onOpenError(failure) {
+    const { engine } = this;
+    if (failure.definite) this.opens--;
+    if (this.#opensWithClaim && ["SESSION_NOT_FOUND", "NOT_ENABLED"].includes(failure.code)) {
+      if (!this.opens) engine.separateClaimsUntil = now() + separateClaimsMs;
+      // An earlier attempt may have acquired the lock in a session that has since ended.
+      const message = \`the new session has ended, or the clocks differ; requesting \${JSON.stringify(this.name)} again\`;
+      if (failure.code === "SESSION_NOT_FOUND") this.emit("log", { level: "info", message });
+      this.#opensWithClaim = false;
+      this.opening.createdUnixMs = undefined;
+    } else if (failure.code === "LIMIT_REACHED" && this.#awaitedCloses?.length === 0) {
+      this.#awaitedCloses = [this, ...engine.emptySessions]; // never empty, so the request is repeated only once
+    } else {
+      this.fail(failure);
+    }
+  }
+
+  /** @param {Message} result @param {Link} link @param {number} time */
+  #onAttached({ claims, candidacies, ended }, link, time) {
+    if (!this.isKnownTo(link)) this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    this.#knownLink = link;
+    this.#life = link.life;
+    this.#isAttached = true;
+    const [state] = claims ?? candidacies ?? [];
+    if (state) {
+      this.#onClaimState(state, time);
+      this.#extend(time);
+    } else if (this.#isClaimed) {
+      this.fail(ended?.[0]?.error ?? { code: "NOT_HOLDER", message: "another may hold it" });
+    }
+    const outcome = this.#writes[0]?.outcome;
+    if (outcome) this.#onWritten(outcome, false);
+  }
+
+  /** @param {Message} state Of a claim that is queued or granted. @param {number} time */
+  #onClaimState(state, time) {
+    this.#isClaimed = true;
+    if (!state.token || this.#isHeld || this.#hasEnded) return;
+    this.#grant = state;
+    // A node ignores the fields that it does not know.
+    const ignored = ["atLeastMs", "atMostMs"].find((field) => this.claim[field] && !state[field]);
+    const unsupported = ignored ?? (this.claim.any && state.names?.length !== 1 ? "or" : undefined);
+    if (unsupported) {
+      return this.fail({ code: "NOT_ENABLED", message: \`the node does not support the option "\${unsupported}": upgrade all nodes\` });
+    }
+    if (state.atMostMs) {
+      // The time counts from sending the request, so the holder stops first. After a wait, a repeated request gets a fresh figure.
+      if (time - this.#claimSentAt > state.atMostMs / 20 && !this.#hasRepeatedClaim) {
+        this.#hasRepeatedClaim = true;
+        this.#isClaimed = false;
+        this.#claimSentAt = time;
+        return this.engine.dispatcher.advance(this);
+      }
+      this.#maxHoldDeadline = this.#claimSentAt + state.atMostMs - clockErrorMs;
+    }
+    this.#handOver(time);
+  }
+
+  /** @param {number} time */
+  #handOver(time) {
+    if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
+    if (this.deadline - time < this.ttlMs / 2) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    const { token, names, term, predecessor } = this.#grant;
+    const { host, dispatcher } = this.engine;
+    this.#isHeld = true;
+    this.token = token;
+    this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
+    const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
+    this.emit("granted", { session: this.sessionID, token, names: this.names, term, predecessor, deadline, maxHoldDeadline });
+    dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
+  }
+
+  /**
+   * Moves the deadline after a keep-alive. The cluster also acknowledges the keep-alive of a holder whose lock was broken, so it counts
+   * only once the link has shown the claim. A response after the deadline does not bring the lock back.
+   * @param {number} time
+   */
+  #extend(time) {
+    const deadline = this.renewedAt + safeFraction * this.ttlMs;
+    if (!this.#isAttached || this.#hasEnded || deadline <= this.deadline || (this.#isHeld && time >= this.deadline)) return;
+    this.deadline = deadline;
+    this.#stalledMs = this.engine.stalledMs;
+    if (this.#isHeld) this.emit("renewed", { deadline: this.engine.host.toCallerTime(deadline) });
+    else this.#handOver(time);
+  }
+
+  /** @param {number} time */
+  #expireHold(time) {
+    if (!this.#hasEnded) {
+      const endsAt = Math.min(this.deadline, this.#maxHoldDeadline);
+      if (time < endsAt) return endsAt;
+      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() });
+      else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
+    }
+    const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
+    if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: \`\${this.name}: no node has confirmed the write in time\` });
+    // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
+    const forgetAt = this.#endedAt + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
+    if (time >= forgetAt) this.finish("closed");
+    return time < dropAt ? dropAt : forgetAt;
+  }
+
+  #describeExpiry() {
+    const stalledMs = this.engine.stalledMs - this.#stalledMs;
+    const { rejection } = this.engine.router;
+    if (rejection) return \`the cluster rejects the \${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: \${rejection.message}\`;
+    if (stalledMs < this.ttlMs / 3) return "the cluster was not reached in time";
+    return \`this process was paused for \${(stalledMs / 1000).toFixed(1)} s, and sent no keep-alive\`;
+  }
+
+  /** @param {Message} outcome Of the first write. @param {boolean} suggestsLoss The caller then needs the reason before the outcome. */
+  #onWritten(outcome, suggestsLoss) {
+    const [write] = this.#writes;
+    if (!write) return;
+    if (suggestsLoss && !this.#hasEnded) {
+      write.outcome = outcome;
+      this.#isAttached = false;
+      return;
+    }
+    this.#writes.shift();
+    this.#settle(write.id, outcome);
+    this.#closeWhenIdle();
+  }
+
+  /** @param {Failure} failure */
+  #dropWrites(failure) {
+    if (!this.#writes.length) return;
+    for (const { id } of this.#writes.splice(0)) this.#settle(id, { failure });
+    this.#closeWhenIdle();
+  }
+
+  /** @param {number} id @param {Message} outcome */
+  #settle(id, outcome) {
+    this.engine.host.emit({ ...outcome, type: outcome.failure ? "failed" : "result", id, last: true });
+  }
+
+  /** Passes the session on to Closing, once the caller has given it up and no write is in progress. */
+  #closeWhenIdle() {
+    if (!this.#close || this.#writes.length || !this.engine.dispatcher.tasks.has(this)) return;
+    // An OpenSession that is still queued behind a handshake is repeated too, because the link will send it.
+    this.engine.remove(this);
+    new Closing(this, this.#close).start();
+  }
+}
+
+/** The error of a write that was not sent. The caller replaces it with the reason of the loss. */
+const holdIsOver = { code: "NOT_HOLDER", message: "the lock is not held", definite: true };
+
+// One stretch of a watch of a key or a leader.
+
+
+// What one subscription delivers at most. The caller starts the next one when it has consumed the values.
+const maxValues = 1_000;
+const maxBytes = 4 << 20;
+
+const disconnectedMs = 3_000; // of an outage, after which the caller is told
+
+/**
+ * Without a position, it delivers the current value and ends. Otherwise it delivers the changes after the position, on any node.
+ * Each event has the new position.
+ */
+class Subscription extends Task {
+  #target;
+  /** @type {{ revision: number, modRevision: number, life: number | bigint }} */
+  #position; // all changes up to revision are delivered; modRevision is of the last value, and 0 if there is none
+  #mustRead;
+  #isFirst; // the first read of a watch fails in an outage, like any other call
+  #isConnected;
+  /** @type {Failure | undefined} */
+  #gap; // why changes are missing
+  #rejections = 0;
+  #values = 0;
+  #bytes = 0;
+
+  /** @param {Engine} engine @param {Command} command */
+  constructor(engine, command) {
+    super(engine, command);
+    this.#target = { space: command.space, key: command.key };
+    this.#position = command.position ?? { revision: 0, modRevision: 0, life: 0 };
+    this.#mustRead = !command.position;
+    this.#isFirst = command.isFirst;
+    this.#isConnected = command.isConnected;
+  }
+
+  /** @param {Link} link @returns {Request | undefined} */
+  nextRequest(link) {
+    const { revision, life } = this.#position;
+    if (!this.#mustRead && !link.hello) {
+      this.engine.dispatcher.retry(this, { code: "UNAVAILABLE", message: "the node has not said which data it has" });
+      return undefined;
+    }
+    const isOtherData = life && link.life && life !== link.life;
+    if (!this.#mustRead && isOtherData) this.#reload({ code: "COMPACTED", message: "the cluster was restored or rebuilt" });
+    // Reports of progress keep the revision ahead of compaction, for the next node.
+    return this.#mustRead ? ["range", this.#target] : ["watch", { ...this.#target, fromRevision: revision + 1, progress: true }];
+  }
+
+  /** @param {string} operation @param {Message} result @param {Link} link */
+  receive(operation, { kvs = [], events = [], revision = 0, started }, link) {
+    const { modRevision } = this.#position;
+    this.#rejections = 0;
+    if (operation === "range") {
+      const position = { revision, modRevision: kvs[0]?.modRevision ?? 0, life: link.life };
+      const gap = position.modRevision === modRevision ? undefined : this.#gap;
+      this.#report(true);
+      return this.finish("values", { values: [this.#valueOf(kvs[0])], position, gap });
+    }
+    const last = events.at(-1);
+    // The revision of the first response may lie ahead of changes that are still to come.
+    this.#position.revision = Math.max(this.#position.revision, started ? 0 : revision, last?.kv.modRevision ?? 0);
+    if (!last) return;
+    this.#position.modRevision = last.deleted ? 0 : last.kv.modRevision;
+    const values = events.map((/** @type {Message} */ { deleted, kv }) => this.#valueOf(deleted ? undefined : kv));
+    for (const value of values) this.#bytes += value?.length ?? 0;
+    this.#values += values.length;
+    const fields = { values, position: { ...this.#position } };
+    if (this.#values >= maxValues || this.#bytes >= maxBytes) this.finish("values", fields);
+    else this.emit("values", fields);
+  }
+
+  /** @param {string} operation @param {Failure} failure */
+  receiveError(operation, failure) {
+    if (failure.code === "LAGGING") return;
+    if (operation === "watch" && ["COMPACTED", "FUTURE_REVISION"].includes(failure.code)) this.#reload(failure);
+    else this.fail(failure);
+  }
+
+  /** A running watch outlives the renewal of its credential. @param {Failure} failure */
+  reject(failure) {
+    if (this.#isFirst || failure.code !== "UNAUTHENTICATED") return this.fail(failure);
+    this.#rejections++;
+    if (this.#rejections > 1) this.emit("rejected", { failure }); // a single rejection can come from a credential that is being replaced
+  }
+
+  /** @param {number} time */
+  expire(time) {
+    if (this.#isFirst) return super.expire(time);
+    const { outageBeganAt } = this.engine.router;
+    const disconnectedAt = Math.max(outageBeganAt, this.engine.resumedAt) + disconnectedMs;
+    if (outageBeganAt === Infinity || time >= disconnectedAt) this.#report(outageBeganAt === Infinity);
+    return time < disconnectedAt ? disconnectedAt : Infinity;
+  }
+
+  /** @param {boolean} isConnected */
+  #report(isConnected) {
+    if (isConnected !== this.#isConnected) this.emit("connection", { isConnected });
+    this.#isConnected = isConnected;
+  }
+
+  /** @param {Failure} gap */
+  #reload(gap) {
+    this.#mustRead = true;
+    this.#gap = gap;
+  }
+
+  /** Returns the bytes of a key's or a leader's value; undefined if there is none. @param {Message | undefined} record */
+  #valueOf(record) {
+    const empty = new Uint8Array();
+    const found = record && this.#target.space === "ELECTIONS" ? decode("ElectionInfo", record.value ?? empty).leader : record;
+    return found && (found.value ?? empty);
+  }
+}
+
+// The entry of the engine. The generator embeds it as text, which runs in a worker thread, so that a blocked event loop loses no lock.
+
+
+/** The commands that start a task. @type {Record<string, new (engine: Engine, command: Command) => Task>} */
+const taskTypes = { call: Call, hold: Session, watch: Subscription };
+
+/** Restores the buffers in the settings for TLS. @param {string} _key @param {any} value */
+const reviveBuffer = (_key, value) => (value?.type === "Buffer" ? Buffer.from(value.data) : value);
+
+/** Receives the commands of all clients of a thread, and sends them events. Both travel in batches. */
+class Host {
+  /** @type {Map<number, Task>} */
+  tasks = new Map();
+
+  #post;
+  /** @type {Map<string | object, Engine>} */
+  #engines = new Map(); // by their settings
+  /** @type {Event[]} */
+  #events = [];
+  #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
+
+  /** @param {(events: Event[]) => void} post @param {Record<string, string>} labels Of the process. */
+  constructor(post, labels) {
+    this.#post = post;
+    this.labels = labels;
+  }
+
+  /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
+  receive({ sentAt, commands }) {
+    this.#clockOffsetMs = Math.max(this.#clockOffsetMs, sentAt - now() + suspensionErrorMs());
+    for (const command of commands) this.#execute(command);
+  }
+
+  /** Converts a deadline to the callers' clock. The result is never late. @param {number} time */
+  toCallerTime(time) {
+    return time + this.#clockOffsetMs - suspensionErrorMs();
+  }
+
+  /** @param {Event} event */
+  emit(event) {
+    this.#events.push(event);
+  }
+
+  flush() {
+    if (this.#events.length) this.#post(this.#events.splice(0));
+  }
+
+  /** Forgets an idle engine. After the last one, the callers may end the thread. @param {Engine} engine */
+  retire(engine) {
+    for (const [settings, other] of this.#engines) if (other === engine) this.#engines.delete(settings);
+    if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
+  }
+
+  /** @param {string | object} settings As JSON, unless they contain functions. */
+  #engineFor(settings) {
+    const running = this.#engines.get(settings);
+    if (running) return running;
+    const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
+    this.#engines.set(settings, engine);
+    return engine;
+  }
+
+  /** @param {Command} command */
+  #execute(command) {
+    const { op, id } = command;
+    if (op in taskTypes) {
+      const engine = this.#engineFor(command.settings);
+      return engine.run(() => engine.add(new taskTypes[op](engine, command)));
+    }
+    if (op === "reconfigure") return this.#reconfigure(command);
+    if (op === "disconnect") return this.#disconnect(command);
+    const task = this.tasks.get(command.hold ?? id); // it may have ended while the command was on its way
+    if (op === "cancel") {
+      task?.engine.run(() => task.engine.remove(task));
+    } else if (task instanceof Session) {
+      task.engine.run(() => {
+        if (op === "write") task.write(id, command.operation, command.body);
+        else if (op === "stop") task.stop();
+        else task.close(command);
+      });
+    } else if (op === "write") {
+      this.#post([...this.#events.splice(0), { id, type: "failed", failure: holdIsOver, last: true }]);
+    }
+  }
+
+  /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
+  #reconfigure({ client, settings }) {
+    for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
+      const [from, to] = [task.engine, this.#engineFor(settings)];
+      if (from === to || !task.isRepeatable) continue;
+      from.run(() => from.remove(task));
+      to.run(() => {
+        task.moveTo(to);
+        to.add(task);
+      });
+    }
+  }
+
+  /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
+  #disconnect({ client, settings }) {
+    const engine = this.#engines.get(settings);
+    engine?.run(() => {
+      for (const task of engine.dispatcher.tasks) {
+        if (task.client === client && task instanceof Closing) task.fail();
+        else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
+      }
+      if (!engine.dispatcher.tasks.size) engine.router.disconnect();
+    });
+  }
+}
+
+exports.Host = Host;
+`;
+
+// The labels that tell operators who holds a lock.
+
+
+// The cluster's limits for one request.
+const maxLabels = 16;
+const maxLabelBytes = 1024;
+
 function userName() {
   try {
-    return node_os.userInfo().username;
+    return os.userInfo().username;
   } catch {
     return ""; // a container may have users without names
   }
@@ -3433,7 +3756,7 @@ function processLabels() {
 }
 
 function readProcessLabels() {
-  const all = { host: node_os.hostname(), pid: String(process.pid), cmd: node_path.basename(process.argv[1] ?? ""), user: userName() };
+  const all = { host: os.hostname(), pid: String(process.pid), cmd: path.basename(process.argv[1] ?? ""), user: userName() };
   const known = Object.entries(all).filter(([, value]) => value);
   return Object.fromEntries(known.map(([key, value]) => [key, Buffer.from(value).subarray(0, 200).toString()]));
 }
@@ -3443,8 +3766,9 @@ function readProcessLabels() {
  * @param {Record<string, string>} given @param {Record<string, string>} defaults
  */
 function withDefaultLabels(given, defaults) {
+  let count = Object.keys(given).length;
+  if (!count) return defaults;
   const labels = { ...given };
-  let count = Object.keys(labels).length;
   let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
   for (const [key, value] of Object.entries(defaults)) {
     const size = Buffer.byteLength(key + value);
@@ -3456,11 +3780,733 @@ function withDefaultLabels(given, defaults) {
   return labels;
 }
 
-/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
+/** Rejects labels that the encoding would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
 function checkLabels(name, labels) {
   if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
     throw new TypeError(`${name}: labels must be a plain object whose values are strings`);
   }
+}
+
+// The callers' side of the engine's thread. Commands and events are plain messages, and travel in batches.
+
+
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
+/** The modules that the engine may require. @type {Record<string, unknown>} */
+const engineModules = { crypto: crypto__namespace, dns: dns__namespace, fs: fs__namespace, net: net__namespace, os: os__namespace, path: path__namespace, perf_hooks: perfHooks__namespace, timers: timers__namespace, tls: tls__namespace, util: util__namespace };
+
+/** Returns the program of the worker. It uses import, because only Node gives such a program require. */
+const workerProgram = () => `
+  const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
+  Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
+    const { port, labels } = modules.at(-1).workerData;
+    const engine = {};
+    ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
+    const host = new engine.Host((events) => port.postMessage(events), labels);
+    port.on("message", (batch) => host.receive(batch));
+    port.postMessage([{ id: 0, type: "ready" }]);
+  });`;
+
+/** Runs the engine when it is needed, and passes its events to the callers. */
+class EngineThread {
+  #usesWorker;
+  /** @type {Worker | undefined} */
+  #worker;
+  /** @type {import("node:worker_threads").MessagePort | undefined} */
+  #port;
+  /** @type {((batch: object) => void) | undefined} */
+  #send; // undefined until the engine is ready
+  /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
+  #handle; // keeps the process alive; undefined while no engine runs
+  #retained = 0;
+  #lastID = 0;
+  /** @type {Map<number, (event: any) => void>} */
+  #listeners = new Map();
+  /** @type {object[]} */
+  #commands = [];
+  /** @type {any[]} */
+  #events = [];
+  #nextEvent = 0; // a listener can call drain, so the position in the events is shared
+
+  /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
+  constructor(usesWorker) {
+    this.#usesWorker = usesWorker;
+  }
+
+  /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
+  start(command, listener) {
+    if (!this.#handle) this.#launch();
+    const id = ++this.#lastID;
+    command.id = id;
+    this.#listeners.set(id, listener);
+    this.post(command);
+    return id;
+  }
+
+  /** Ends a call or a watch, which gets no further event. @param {number} id */
+  cancel(id) {
+    if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
+  }
+
+  /** Sends a command without events. It uses no timer, because a program's tests may have replaced them. @param {object} command */
+  post(command) {
+    if (!this.#handle) return;
+    this.#commands.push(command);
+    if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
+  }
+
+  /** Handles the events that have arrived, although the event loop is busy. */
+  drain() {
+    for (let received; this.#port && (received = node_worker_threads.receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
+  }
+
+  /** Keeps the process alive until release. Nothing else does, so a held lock does not. */
+  retain() {
+    this.#retained++;
+    if (this.#retained === 1) this.#handle?.ref();
+  }
+
+  release() {
+    this.#retained--;
+    if (this.#retained === 0) this.#handle?.unref();
+  }
+
+  #flush() {
+    if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
+  }
+
+  #launch() {
+    try {
+      if (this.#usesWorker) this.#launchWorker();
+    } catch {
+      this.#usesWorker = false; // as with --permission, which forbids workers
+    }
+    if (!this.#usesWorker) this.#launchHere();
+    if (!this.#retained) this.#handle?.unref();
+  }
+
+  #launchWorker() {
+    const { port1, port2 } = new node_worker_threads.MessageChannel();
+    // The worker must not load the program's preloaded modules again.
+    const options = { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" }, transferList: [port2] };
+    const worker = new node_worker_threads.Worker(workerProgram(), { ...options, workerData: { port: port2, labels: processLabels() } });
+    /** @param {string} cause */
+    const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
+    worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
+    port1.on("message", (events) => this.#receive(events)).unref();
+    this.#worker = worker;
+    this.#handle = worker;
+    this.#port = port1;
+  }
+
+  #launchHere() {
+    /** @type {any} */
+    const engine = {};
+    node_vm.compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), processLabels());
+    this.#send = (batch) => host.receive(batch);
+    this.#handle = timers__namespace.setInterval(() => {}, maxTimerMs);
+  }
+
+  /** Ends the worker, and fails what is in progress. The next command starts a new worker. @param {string} message */
+  #stop(message) {
+    this.#worker?.terminate();
+    this.#port?.close();
+    this.#worker = undefined;
+    this.#port = undefined;
+    this.#send = undefined;
+    this.#handle = undefined;
+    this.#commands = [];
+    this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
+  }
+
+  /** @param {any[]} events */
+  #receive(events) {
+    this.#events = this.#nextEvent < this.#events.length ? this.#events.concat(events) : events;
+    if (this.#events === events) this.#nextEvent = 0;
+    while (this.#nextEvent < this.#events.length) {
+      const event = this.#events[this.#nextEvent++];
+      const listener = this.#listeners.get(event.id);
+      if (event.last) this.#listeners.delete(event.id);
+      if (listener) listener(event);
+      else if (!event.id) this.#onHostEvent(event.type);
+    }
+  }
+
+  /** @param {string} type */
+  #onHostEvent(type) {
+    // Commands wait until the worker is ready, because the engine compares the clocks by their time of sending.
+    if (type === "ready") {
+      this.#send = (batch) => this.#port?.postMessage(batch);
+      this.#flush();
+    } else if (this.#worker && !this.#listeners.size) {
+      this.#stop("it was idle");
+    }
+  }
+}
+
+/** The thread that all clients of this module share. */
+const workerThread = new EngineThread(true);
+/** The same for clients whose settings cannot pass to a worker. */
+const callerThread = new EngineThread(false);
+
+// Pauses and cancellation.
+
+
+/** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
+const subscriptions = new WeakMap();
+
+/**
+ * Calls a function when a signal aborts, until the returned function is called. All callers share one listener of the signal,
+ * because Node warns of more than ten.
+ * @param {AbortSignal | undefined} signal @param {() => void} callback
+ */
+function onAbort(signal, callback) {
+  if (signal?.aborted) callback();
+  if (!signal || signal.aborted) return () => {};
+  const callbacks = subscriptions.get(signal)?.callbacks ?? new Set();
+  const listener = subscriptions.get(signal)?.listener ?? (() => callbacks.forEach((call) => call()));
+  subscriptions.set(signal, { callbacks, listener });
+  if (!callbacks.size) signal.addEventListener("abort", listener);
+  callbacks.add(callback);
+  return () => {
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/**
+ * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * @param {AbortSignal} first @param {AbortSignal | undefined} second
+ * @returns {{ signal: AbortSignal, unlink: () => void }}
+ */
+function linkSignals(first, second) {
+  if (!second) return { signal: first, unlink: () => {} };
+  const linked = new AbortController();
+  const subscribed = [first, second].map((signal) => onAbort(signal, () => linked.abort(signal.reason)));
+  return { signal: linked.signal, unlink: () => subscribed.forEach((unsubscribe) => unsubscribe()) };
+}
+
+/**
+ * Waits for a time, or throws the reason of the signal.
+ * @param {number} ms @param {AbortSignal} [signal]
+ * @param {boolean} [background] The pause does not keep the process alive.
+ */
+async function pause(ms, signal, background) {
+  if (!signal) return promises.setTimeout(ms, undefined, { ref: !background });
+  const stop = new AbortController();
+  const unsubscribe = onAbort(signal, () => stop.abort());
+  try {
+    await promises.setTimeout(ms, undefined, { signal: stop.signal, ref: !background });
+  } catch {
+    signal.throwIfAborted();
+  } finally {
+    unsubscribe();
+  }
+}
+
+/** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
+function nextTurn() {
+  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
+}
+
+// Converts the errors and values of the wire protocol for callers.
+
+
+const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** Returns the details of an error, in the form that the HTTP API documents. @param {Record<string, any>} failure */
+function detailsOf(failure) {
+  const { code, message, definite = false, holder, token, sinceUnixMs, position, revision, endpoints, stopping } = failure;
+  const since = sinceUnixMs && new Date(sinceUnixMs).toISOString();
+  const renamed = { holder_labels: failure.holderLabels, retry_after_ms: failure.retryAfterMs, leader_endpoint: failure.leaderEndpoint };
+  const optional = Object.entries({ holder, token, since, position, revision, endpoints, ...renamed }).filter(([, value]) => value);
+  /** @type {Record<string, any>} */
+  const details = { code, message, definite, ...Object.fromEntries(optional) };
+  if (stopping) {
+    const { session = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
+    details.stopping = { session, token: stopping.token ?? 0, labels, remaining_ms: remainingMs, last_heard_ms: lastHeardMs };
+  }
+  return JSON.parse(JSON.stringify(details)); // under Jest, the objects of a message belong to another realm
+}
+
+/** Returns the error for a failure that the engine reports. @param {Record<string, any>} failure */
+const toError = (failure) => new ConchError(failure.code, failure.message, detailsOf(failure));
+
+/**
+ * Returns the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping.
+ * @param {Record<string, any>} details
+ */
+function describeRejection({ message, holder, token, holder_labels: labels = {}, stopping }) {
+  let text = String(message);
+  if (holder && !text.includes(`session ${holder}`)) text += `; held by session ${holder} with token ${token}`;
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+  if (pairs.length) text += `, ${pairs.join(" ")}`;
+  if (!stopping) return text;
+  const who = stopping.labels?.host || `session ${stopping.session}`;
+  const times = `${Math.ceil(stopping.remaining_ms / 1000)} s (last heard ${Math.floor(stopping.last_heard_ms / 1000)} s ago)`;
+  return `${text}; ${who} is stopping, and keeps its place until it confirms its stop, or for ${times}`;
+}
+
+/** Returns the value of a key or a leader. @param {string} name @param {Uint8Array} [value] */
+function textOf(name, value) {
+  try {
+    return strictDecoder.decode(value);
+  } catch {
+    throw invalid(name, "its value is not text");
+  }
+}
+
+/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: Uint8Array }} message */
+const lossyValue = ({ value }) => (value ? Buffer.from(value).toString() : "");
+
+// The parts that the locks, jobs and watches of one client share, and how they are closed.
+
+
+const closeGraceMs = 1_000; // for which close waits for the functions that run under locks, and for overdue releases
+const debug = util.debuglog("conch");
+let lastClientID = 0;
+
+/** Waits until promises have settled, but at most for the grace of close. @param {Iterable<Promise<unknown>>} promises */
+function settleWithinGrace(promises) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, closeGraceMs);
+    Promise.allSettled(promises)
+      .then(resolve)
+      .finally(() => clearTimeout(timer));
+  });
+}
+
+/** The private state of a Client. */
+class Core {
+  /** The holds that the engine still has, from their request until their session is closed. @type {Set<Hold>} */
+  holds = new Set();
+  /** @type {Set<Promise<unknown>>} */
+  #calls = new Set();
+  #closing = new AbortController();
+  #id = ++lastClientID;
+  #config;
+
+  /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
+  constructor(endpoints, options = {}) {
+    this.#config = new Config(endpoints, options);
+    this.thread = this.#config.needsCallerThread ? callerThread : workerThread;
+    /** Aborts when the client is closed. */
+    this.signal = this.#closing.signal;
+    /** All watches share one rate limit, because they share the credential. */
+    this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
+  }
+
+  /** Returns a log that writes to the application's logger, or else emits process warnings with a code. @param {string} code */
+  newRetryLog(code) {
+    return new RetryLog((message) => this.warn(message, code));
+  }
+
+  /** Writes a warning to the application's logger, or else emits a process warning. @param {string} message @param {string} code */
+  warn(message, code) {
+    if (this.#config.logger) this.log("warn", message);
+    else warn(message, code);
+  }
+
+  /** @param {"info" | "warn"} level @param {string} message */
+  log(level, message) {
+    debug("%s", message);
+    try {
+      this.#config.logger?.[level](`conch: ${message}`);
+    } catch {
+      // A faulty logger must not keep a holder from learning of its loss.
+    }
+  }
+
+  /** Passes a token or certificate on to the engine, if the program has replaced it in the options. */
+  refreshSettings() {
+    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, settings: this.#config.engineSettings });
+  }
+
+  /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
+  start(command, listener) {
+    this.refreshSettings();
+    command.client = this.#id;
+    command.settings = this.#config.engineSettings;
+    return this.thread.start(command, (event) => {
+      if (event.type !== "log") listener(event);
+      else if (event.code) this.warn(event.message, event.code);
+      else this.log(event.level ?? "warn", event.message);
+    });
+  }
+
+  /**
+   * Returns the response to a request. The engine repeats the request until a node decides it, or the cluster counts as unavailable.
+   * @param {string} operation @param {object} body @param {AbortSignal} [signal] @param {number} [hold] Makes it a write of that hold.
+   * @returns {Promise<any>}
+   */
+  async request(operation, body, signal, hold) {
+    signal?.throwIfAborted();
+    let unsubscribe = () => {};
+    this.thread.retain();
+    try {
+      /** @type {any} */
+      const event = await new Promise((resolve, reject) => {
+        const id = this.start({ op: hold ? "write" : "call", hold, operation, body }, resolve);
+        unsubscribe = onAbort(signal, () => {
+          this.thread.cancel(id);
+          reject(signal?.reason);
+        });
+      });
+      if (event.failure) throw toError(event.failure);
+      return event.result;
+    } finally {
+      unsubscribe();
+      this.thread.release();
+    }
+  }
+
+  /**
+   * Runs a call of the public API, with a signal that also aborts when the client is closed. The process stays alive meanwhile, also
+   * if the caller's function only waits for the loss of its lock.
+   * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
+   */
+  async call(callerSignal, run) {
+    this.signal.throwIfAborted();
+    const { signal, unlink } = linkSignals(this.signal, callerSignal);
+    const running = run(signal);
+    this.#calls.add(running);
+    this.thread.retain();
+    try {
+      return await running;
+    } finally {
+      this.thread.release();
+      this.#calls.delete(running);
+      unlink();
+    }
+  }
+
+  /** Implements Client.close. */
+  async close() {
+    this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
+    const released = () => [...this.holds].filter((hold) => hold.released);
+    const overdue = settleWithinGrace(released().map((hold) => hold.finished));
+    for (const hold of this.holds) {
+      hold.end("CLOSED", "the client is closed");
+      if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
+    }
+    await settleWithinGrace(this.#calls);
+    await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
+    this.thread.post({ op: "disconnect", client: this.#id, settings: this.#config.engineSettings });
+    await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
+  }
+}
+
+// The caller's side of one acquisition, from its request to its release. The engine's Session does the rest.
+
+
+/** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
+function deferred() {
+  /** @type {(value?: any) => void} */
+  let resolve = () => {};
+  /** @type {Promise<any>} */
+  const promise = new Promise((fulfill) => {
+    resolve = fulfill;
+  });
+  return { promise, resolve };
+}
+
+/** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
+function parsePredecessor(message) {
+  if (!message?.ended) return undefined;
+  const { token = 0, session = "", reason = "", by = "", byIdentity = "" } = message;
+  const ended = String(message.ended).replace("END_", "").toLowerCase();
+  return { token, session: String(session), ended, value: lossyValue(message), reason, by, byIdentity };
+}
+
+/** One request for a lock or a leadership, with a session of its own. Once it has ended, it stays so. */
+class Hold {
+  // The grant. The token is 0 until then.
+  session = "";
+  token = 0;
+  /** @type {string[]} */
+  names = [];
+  term = 0;
+  /** @type {Predecessor | undefined} */
+  predecessor;
+
+  /** The caller has got the lock, so its end is a release, and not a withdrawal. */
+  wasUsed = false;
+  /** Closing the session is not enough, because it would not count as a release. */
+  needsRelease = false;
+  hasTemporaryKeys = false;
+  /** A function runs under the lock, and releases the lock when it returns. */
+  hasWork = false;
+  /** A transfer is in flight, or has succeeded. */
+  transferring = false;
+  /** Whether the holder has given the lock up. */
+  released = false;
+
+  #id;
+  #deadline = Infinity; // until when the session is safe without another keep-alive
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #doubt = ""; // why the engine gets no keep-alive acknowledged
+  #resignReason = "";
+  /** @type {{ code: string, why: string } | undefined} */
+  #ending;
+  /** @type {Lost | undefined} */
+  #reason; // this and the controller are made on demand, because most holds need neither
+  /** @type {AbortController | undefined} */
+  #controller;
+  #isRetained = false;
+  #isSettled = false;
+  #decided = deferred();
+  #closed = deferred();
+  #settled = deferred();
+  #finished = deferred();
+
+  /**
+   * Sends the request.
+   * @param {Core} core @param {ClaimOptions} options @param {number | undefined} waitMs
+   * @param {boolean} hasWaited An earlier request of the same call has had a session.
+   */
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim }, waitMs, hasWaited) {
+    this.core = core;
+    this.kind = kind;
+    this.name = name;
+    this.sessionTtlMs = sessionTtlMs;
+    this.fields = fields;
+    const operation = kind === "locks" ? "acquire" : "campaign";
+    const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
+    this.#id = core.start(command, (event) => this.#onEvent(event));
+    core.holds.add(this);
+  }
+
+  /** Resolves with the engine's event if the request has failed, and with undefined if it was granted or ended. */
+  get decided() {
+    return this.#decided.promise;
+  }
+
+  /** Resolves when the engine has closed the session, or when that is overdue. */
+  get settled() {
+    return this.#settled.promise;
+  }
+
+  /** Resolves when the engine has closed the session, also after an outage. */
+  get finished() {
+    return this.#finished.promise;
+  }
+
+  /** The error Lost, once the hold has ended. */
+  get reason() {
+    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.why}`);
+    return this.#reason;
+  }
+
+  /** Aborts when the hold ends. The reason is the error Lost. */
+  get signal() {
+    this.#controller ??= new AbortController();
+    if (this.#ending) this.#controller.abort(this.reason);
+    return this.#controller.signal;
+  }
+
+  /** Reports whether another client may hold the lock. It needs no turn of the event loop, so a busy loop sees a loss too. */
+  isOver() {
+    if (this.#ending) return true;
+    const time = now();
+    this.core.thread.drain();
+    if (time >= Math.min(this.#deadline, this.#maxHoldDeadline)) {
+      // In an outage, the engine has reported its doubt by now. It is silent only if it has not run.
+      const cause = this.#doubt || "this process was paused, and sent no keep-alive";
+      if (this.#deadline < this.#maxHoldDeadline) this.end("SESSION_OVER", cause);
+      else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
+    }
+    return this.#ending !== undefined;
+  }
+
+  remainingMs() {
+    return this.isOver() ? 0 : Math.max(1, Math.min(this.#deadline, this.#maxHoldDeadline) - now());
+  }
+
+  /** Throws Lost if another client may hold the lock. */
+  check() {
+    if (this.isOver()) throw this.reason;
+  }
+
+  /**
+   * Returns the error Lost for work that has failed after the loss. The work's own error becomes its cause, unless the loss has
+   * caused that error, as with an aborted timer.
+   * @param {unknown} error
+   */
+  lossInsteadOf(error) {
+    const lost = /** @type {Lost} */ (this.reason);
+    const causes = new Set();
+    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
+    if (!causes.has(lost)) lost.cause ??= error;
+    return lost;
+  }
+
+  /** Ends the hold for its user, with the first reason. Its keep-alives stop. @param {string} code @param {string} why */
+  end(code, why) {
+    if (this.#ending) return;
+    const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
+    this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", why: "the leadership was transferred" } : { code, why };
+    if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
+    const isLoss = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
+    this.#decided.resolve();
+    this.#controller?.abort(this.reason);
+    if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+  }
+
+  /**
+   * Sends a request of the holder exactly once, after the earlier ones. It throws Lost if the hold is over.
+   * @param {string} operation @param {object} body
+   */
+  async write(operation, body) {
+    this.check();
+    try {
+      return await this.core.request(operation, body, undefined, this.#id);
+    } catch (error) {
+      if (hasCode(error, "NOT_HOLDER")) this.check();
+      throw error;
+    }
+  }
+
+  /** Runs an operation on a key if the lock is held, and throws Lost otherwise. @param {string} key @param {object} operation */
+  async writeKey(key, operation) {
+    const isHeld = { target: "HELD_LOCK", key: this.name, number: this.token };
+    const response = await this.write("txn", { compares: [isHeld], success: [operation] });
+    if (response.succeeded) return response;
+    this.end("NOT_HOLDER", `another may hold it, and ${key} was not written`);
+    throw this.reason;
+  }
+
+  /** Makes close resign with a reason, unless the leadership was lost or given up. @param {string} reason */
+  resignWith(reason) {
+    if (this.released || (this.isOver() && this.#ending?.code !== "CLOSED")) return;
+    this.#resignReason = reason;
+    this.needsRelease = true;
+  }
+
+  /**
+   * Releases the lock, or withdraws a request that the caller has not used. For a lost lock, that confirms that the work has stopped.
+   * If no node responds in time, the close goes on in the background. It never throws.
+   * @returns {Promise<{ mayStayHeld?: boolean, hasSession?: boolean }>} Says whether a withdrawal is unconfirmed.
+   */
+  close() {
+    if (this.released) return this.#closed.promise;
+    const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
+    const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
+    const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
+    // A session that the holder has given up may still live, and its interrupted work must not count as released.
+    const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
+    const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys };
+    this.released = true;
+    this.end("NOT_HOLDER", "it was released");
+    if (!this.#isSettled) {
+      this.#isRetained = true;
+      this.core.thread.retain();
+      this.core.thread.post({ op: "close", id: this.#id, ...how });
+    }
+    return this.#closed.promise;
+  }
+
+  /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
+  describeLeftBehind() {
+    const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
+    const names = items.map((/** @type {any} */ item) => item.name).join(", ");
+    const seconds = (this.sessionTtlMs + atLeastMs + lockDelayMs) / 1000;
+    return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+  }
+
+  /** @param {any} event */
+  #onEvent(event) {
+    if (event.type === "granted") {
+      this.#onGranted(event);
+    } else if (event.type === "renewed") {
+      this.#deadline = Math.max(this.#deadline, event.deadline);
+      this.#doubt = "";
+      this.core.refreshSettings();
+    } else if (event.type === "doubt") {
+      this.#doubt = event.cause;
+      this.core.refreshSettings();
+    } else if (event.type === "failed") {
+      this.#decided.resolve(event);
+      this.end(event.failure.code, event.failure.message);
+    }
+    if (event.type === "closed" || event.last) this.#closed.resolve(event);
+    if (event.isOverdue || event.last) this.#onSettled();
+    if (event.last) {
+      this.core.holds.delete(this);
+      this.#finished.resolve();
+    }
+  }
+
+  /** @param {any} grant */
+  #onGranted({ session, token, names, term = 0, predecessor, deadline, maxHoldDeadline }) {
+    this.session = String(session);
+    this.token = token;
+    this.names = names;
+    this.name = names[0];
+    this.term = term;
+    this.predecessor = parsePredecessor(predecessor);
+    this.needsRelease = Boolean(this.fields.lockDelayMs || this.fields.atLeastMs);
+    this.#deadline = deadline;
+    this.#maxHoldDeadline = maxHoldDeadline;
+    this.#decided.resolve();
+  }
+
+  #onSettled() {
+    if (this.#isRetained) this.core.thread.release();
+    this.#isRetained = false;
+    this.#isSettled = true;
+    this.#settled.resolve();
+  }
+}
+
+// Acquiring a lock or a leadership: waiting for the grant, and withdrawing the request after an error.
+
+
+/**
+ * Returns a granted hold. After an error, the request is withdrawn. A waiter outlasts an outage: if its session expires, it queues
+ * again with a new session.
+ * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ */
+async function acquire(core, options, signal) {
+  const waitDeadline = options.waitMs ? now() + options.waitMs : Infinity;
+  for (let { waitMs } = options, hasWaited = false; ; hasWaited = true) {
+    signal.throwIfAborted();
+    const hold = new Hold(core, options, waitMs, hasWaited);
+    const unsubscribe = onAbort(signal, () => withdrawAborted(hold, core));
+    const failed = await hold.decided;
+    const isGranted = !hold.isOver();
+    unsubscribe();
+    signal.throwIfAborted();
+    if (isGranted) {
+      hold.wasUsed = true;
+      return hold;
+    }
+    const error = failed ? requestError(hold, failed) : /** @type {Lost} */ (hold.reason);
+    const { mayStayHeld, hasSession } = await hold.close();
+    // Without the engine's event, the grant has expired before this thread could use it.
+    const mayRequeue = failed ? failed.mayRequeue : error.code === "SESSION_OVER";
+    waitMs &&= Math.max(0, waitDeadline - now());
+    if (!mayRequeue || waitMs === 0 || options.under.some((claim) => claim.remainingMs() === 0)) {
+      if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
+      throw error;
+    }
+    core.log("info", `${error.message}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
+  }
+}
+
+/** Withdraws a request in the background. @param {Hold} hold @param {Core} core */
+async function withdrawAborted(hold, core) {
+  const { mayStayHeld, hasSession } = await hold.close();
+  // A request without a session blocks others for at most the default TTL, so only close reports it.
+  if (mayStayHeld && (hasSession || core.signal.aborted)) warn(hold.describeLeftBehind());
+}
+
+/** @param {Hold} hold @param {{ failure: Record<string, any>, wasGranted?: boolean }} event */
+function requestError({ name }, { failure, wasGranted }) {
+  const { code, message } = failure;
+  const details = detailsOf(failure);
+  if (code === "HELD" || code === "WAIT_TIMED_OUT") return new NotGranted(code, `${name}: ${describeRejection(details)}`, details);
+  return wasGranted && code.startsWith("CLAIM_") ? new Lost(code, `${name}: ${message}`, details) : toError(failure);
 }
 
 // The handle that a caller gets for a lock or a leadership.
@@ -3507,7 +4553,7 @@ class Claim {
   /** Throws Lost if another client may hold the lock. */
   check() {
     this.#lossReported = this.#hold.isOver();
-    this.signal.throwIfAborted();
+    if (this.#lossReported) throw this.#hold.reason;
   }
 
   /**
@@ -3521,7 +4567,7 @@ class Claim {
     checkString(`${key}: the value`, value);
     const { temporary = false } = readOptions(key, options, { temporary: "boolean" });
     this.#hold.hasTemporaryKeys ||= temporary;
-    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
+    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? Number(this.session) : 0 } }));
   }
 
   /**
@@ -3535,7 +4581,7 @@ class Claim {
     checkString(`${hold.name}: the value`, value);
     if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
     hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
-    await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
+    await this.#notingLoss(hold.write("proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
   }
 
   /**
@@ -3545,10 +4591,13 @@ class Claim {
   async candidates() {
     const { core, kind, name } = this.#hold;
     if (kind !== "elections") throw invalid(name, "candidates() requires an election, but this is a lock");
-    const { election } = await core.transport.request("ShowElection", { name }).catch(allowNotFound);
-    return (election?.candidates ?? []).map((/** @type {any} */ candidate) => {
-      const { session, priority = 0, labels = {} } = candidate;
-      return { session, value: lossyValue(candidate), priority, labels };
+    const { election } = await core.request("showElection", { name }).catch((error) => {
+      if (!hasCode(error, "NOT_FOUND")) throw error;
+      return {};
+    });
+    return Array.from(election?.candidates ?? [], (/** @type {any} */ candidate) => {
+      const { session, priority = 0, labels } = candidate;
+      return { session: String(session), value: lossyValue(candidate), priority, labels: { ...labels } };
     });
   }
 
@@ -3565,10 +4614,11 @@ class Claim {
     if (!session) throw invalid(hold.name, "the candidate is missing: pass an element of candidates(), or its session");
     hold.transferring = true;
     try {
-      await this.#notingLoss(hold.write("Transfer", { name: hold.name, token: hold.token, to: session }));
+      await this.#notingLoss(hold.write("transfer", { name: hold.name, token: hold.token, to: Number(session) }));
     } catch (error) {
       hold.transferring = false;
-      if (isRetryable(error)) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
+      const isUnknown = hasCode(error, ...retryableCodes);
+      if (isUnknown) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
       throw error;
     }
     hold.needsRelease = false;
@@ -3581,7 +4631,6 @@ class Claim {
    */
   release = async () => {
     try {
-      if (this.#hold.endReport) await this.#hold.endReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -3598,7 +4647,7 @@ class Claim {
     try {
       await write;
     } catch (error) {
-      this.#lossReported ||= error === this.signal.reason;
+      this.#lossReported ||= error === this.#hold.reason;
       throw error;
     }
   }
@@ -3613,12 +4662,10 @@ async function runWhileHeld(hold, work) {
   hold.hasWork = true;
   try {
     hold.check();
-    const result = await keepingProcessAlive(work(new Claim(hold)));
-    if (hold.endReport) await hold.endReport;
+    const result = await work(new Claim(hold));
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
-    if (hold.endReport) await hold.endReport;
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
     await hold.close();
@@ -3678,6 +4725,8 @@ class ClaimOptions {
     const extendsSession = options.lockDelayMs === undefined && !this.fields.lockDelayMs && ttlMs >= minTtlMs && ttlMs <= maxTtlMs;
     /** The TTL that the cluster counts. */
     this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
+    /** Without a response, a claim in OpenSession cannot be cancelled. So it must not block others for long, or depose a leader. */
+    this.opensWithClaim = ttlMs <= defaultTtlMs && !this.fields.atLeastMs && !this.fields.preempt;
     /** The locks that the caller holds while it waits. */
     this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
@@ -3698,7 +4747,6 @@ function claimFields(kind, name, options) {
   checkLabels(name, labels);
   checkWholeNumbers(name, { permits, capacity, priority });
   const names = [name, ...or, ...and];
-  for (const each of names) pathOf(kind, each); // which checks the name
   const common = { labels: { ...labels }, ...durationFields(name, { lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs }) };
 
   if (kind === "elections") {
@@ -3718,8 +4766,9 @@ function claimFields(kind, name, options) {
 /** @param {string} name @param {Record<string, number | undefined>} numbers By option. */
 function checkWholeNumbers(name, numbers) {
   for (const [option, count = 0] of Object.entries(numbers)) {
-    if (Number.isInteger(count)) continue;
-    throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+    if (Number.isInteger(count) && Math.abs(count) < 2 ** 32) continue;
+    const wanted = Number.isInteger(count) ? "less than 2^32" : "a whole number";
+    throw invalid(name, `${option} must be ${wanted}, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
   }
 }
 
@@ -3748,289 +4797,37 @@ function modeFields(name, { shared, permits, capacity }) {
   return { mode: "PERMITS", permits: count, capacity };
 }
 
-// Acquiring a lock or a leadership: opening the session, and waiting for the grant.
+// How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
 
-
-const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
-const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
-
-/**
- * Returns a granted hold. After an error, the request is withdrawn. A caller without a timeout outlasts an outage: if its
- * session expires, it queues again with a new session.
- * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
- */
-async function acquire(core, options, signal) {
-  const acquisition = acquireThroughOutages(core, options, signal);
-  core.acquisitions.add(acquisition);
-  try {
-    return await acquisition;
-  } finally {
-    core.acquisitions.delete(acquisition);
-  }
-}
-
-/** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
-async function acquireThroughOutages(core, options, signal) {
-  let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
-  for (;;) {
-    const hold = new Hold(core, options);
-    const acquisition = new Acquisition(hold, options.waitMs);
-    const unsubscribe = onAbort(signal, () => hold.end("NOT_HOLDER", "the wait was aborted"));
-    try {
-      await acquisition.run();
-      hold.check(); // the signal may have aborted at the moment of the grant
-      core.held.add(hold);
-      return hold;
-    } catch (error) {
-      hasWaited ||= acquisition.hasWaited;
-      // The cluster ends a session before its deadline only if an operator says so.
-      const outage = isRetryable(error) || (now() >= hold.deadline && (error instanceof Lost || hasCodePrefix(error, "SESSION_")));
-      const again = outage && hasWaited && options.waitMs === undefined && options.under.every((claim) => claim.remainingMs() > 0);
-      if (!again || signal.aborted) throw await giveUp(hold, error, signal);
-      core.log("info", `${messageOf(error)}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
-      await awaitWithdrawal(hold, signal);
-    } finally {
-      unsubscribe();
-    }
-  }
-}
-
-/** Withdraws a request, and returns the error for its caller. @param {Hold} hold @param {unknown} error @param {AbortSignal} signal */
-async function giveUp(hold, error, signal) {
-  const withdrawn = hold.withdraw(isRetryable(error));
-  if (signal.aborted) {
-    withdrawn.then(() => {
-      // A request without a session blocks others for at most the default TTL, so only close reports it.
-      if (hold.leftBehind || (hold.withdrawalPending && hold.core.signal.aborted)) warn(hold.describeLeftBehind());
-    });
-    return signal.reason;
-  }
-  await withdrawn;
-  if (hold.leftBehind && error instanceof ConchError) {
-    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
-  }
-  return error;
-}
+const failedPrefix = "failed: ";
+const stoppedReason = "stopped";
+/** The reason with which a holder closes a session that it has lost, or given up. */
+const lostReason = "lost";
 
 /**
- * Withdraws a request, and waits until the cluster is back. A new request would otherwise queue behind the old one.
- * @param {Hold} hold @param {AbortSignal} signal
+ * Calls a leader's work, and notes its outcome for the resignation.
+ * @template T @param {Hold} hold @param {() => T} work @param {AbortSignal} stop Aborts if the application stops the work.
  */
-async function awaitWithdrawal(hold, signal) {
+async function reportingOutcome(hold, work, stop) {
+  const { reason = "", ended } = hold.predecessor ?? {};
+  // The cluster may be counting failures, and only a success ends them.
+  const followsFailure = reason.startsWith(failedPrefix) || [stoppedReason, lostReason].includes(reason) || ended === "expired";
   try {
-    await hold.withdraw(true);
-    do await pause(retryPauseMs(1), signal);
-    while (hold.core.cleanups.has(hold));
+    const result = await work();
+    if (followsFailure) hold.resignWith(stop.aborted ? stoppedReason : "");
+    return result;
   } catch (error) {
-    throw await giveUp(hold, error, signal);
+    if (!stop.aborted && !isCancellation(error)) hold.resignWith(`${failedPrefix}the function threw ${typeNameOf(error)}`);
+    else if (followsFailure) hold.resignWith(stoppedReason);
+    throw error;
   }
 }
 
-/** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
-function parsePredecessor(message) {
-  if (!message?.ended) return undefined;
-  const { token = 0, session = "", reason = "", by = "", byIdentity = "" } = message;
-  const ended = String(message.ended).replace("END_", "").toLowerCase();
-  return { token: Number(token), session, ended, value: lossyValue(message), reason, by, byIdentity };
-}
+/** Node also wraps the timeout of a signal in an AbortError. @param {any} error */
+const isCancellation = (error) => error?.name === "AbortError" && error.cause?.name !== "TimeoutError";
 
-/** The steps from the request of a hold to its grant. */
-class Acquisition {
-  /** The request has had a session, or a place in the client's queue. */
-  hasWaited = false;
-  #hold;
-  #core;
-  #waitMs;
-  #waitDeadline;
-  #sentAt = 0; // when the claim was last sent
-
-  /** @param {Hold} hold @param {number} [waitMs] */
-  constructor(hold, waitMs) {
-    this.#hold = hold;
-    this.#core = hold.core;
-    this.#waitMs = waitMs;
-    this.#waitDeadline = now() + (waitMs ?? Infinity);
-  }
-
-  async run() {
-    const hold = this.#hold;
-    const { fields } = hold;
-    const { admission } = this.#core.limits;
-    // Claims with the same key are granted in order.
-    const queue = JSON.stringify([hold.kind, fields.items ?? hold.name, fields.any, fields.under, fields.priority, fields.preempt]);
-    this.hasWaited = admission.full(queue);
-    // After a timeout in the client's queue, the cluster still has the last word.
-    const admitted = this.#waitMs !== 0 && (await admission.enter(queue, hold.signal, this.#waitMs ?? Infinity));
-    let grant;
-    try {
-      grant = (await this.#open()) ?? (await this.#waitForGrant(this.#waitMs === 0));
-    } finally {
-      if (admitted) admission.leave(queue);
-    }
-    if (fields.atMostMs) await this.#startMaxHold(Number(grant.atMostMs));
-    hold.names = fields.any ? grant.names : (fields.items ?? [fields]).map((/** @type {any} */ item) => item.name);
-    hold.name = hold.names[0];
-    hold.term = Number(grant.term ?? 0);
-    hold.predecessor = parsePredecessor(grant.predecessor);
-    hold.needsRelease = Boolean(fields.lockDelayMs || fields.atLeastMs);
-    hold.revision = grant.revision;
-    hold.token = Number(grant.token);
-    this.#core.monitor.granted(hold);
-  }
-
-  /** Returns the claim without its session, and with the part of the wait that is left. */
-  #claimRequest(tryOnly = this.#waitMs === 0) {
-    const { fields } = this.#hold;
-    const limited = this.#waitMs && !tryOnly;
-    const wait = limited ? { waitMs: Math.min(Math.max(1, Math.ceil(this.#waitDeadline - now())), maxWaitMs) } : { try: tryOnly };
-    return { ...fields, ...wait, labels: withDefaultLabels(fields.labels, processLabels()) };
-  }
-
-  /** Returns the claim as the next request of its session. @param {boolean} [tryOnly] */
-  #numberedClaim(tryOnly) {
-    return { ...this.#claimRequest(tryOnly), session: this.#hold.session, sequence: this.#hold.nextSequence() };
-  }
-
-  /** Opens the session, and sends the claim along. Returns the grant, or undefined if the claim is queued or has not been made. */
-  async #open() {
-    const hold = this.#hold;
-    const { keepAlives, limits, monitor } = this.#core;
-    const response = await this.#openWithClaim();
-    const claim = response[hold.method.toLowerCase()];
-    hold.session = response.session;
-    this.hasWaited = true;
-    if (claim) hold.request = this.#numberedClaim();
-    else if (response.claimError?.code === "HELD") throw this.#notGranted(heldDetails(response.claimError));
-    // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
-    hold.deadline = this.#sentAt + hold.ttlMs * safeFraction; // an earlier attempt may have opened the session
-    if (now() - this.#sentAt > hold.ttlMs / 3) {
-      const unconfirmed = now() + hold.ttlMs;
-      hold.deadline = unconfirmed; // until a keep-alive tells
-      while (hold.deadline === unconfirmed && !hold.isOver()) await limits.requests.run(() => keepAlives.renew([hold], false), hold.signal);
-    }
-    hold.check();
-    keepAlives.add(hold);
-    monitor.add(hold);
-    return claim?.token ? claim : undefined;
-  }
-
-  /** Returns the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out. */
-  async #openWithClaim() {
-    const hold = this.#hold;
-    // With the nonce, a repeated request opens one session. randomUUID is cheaper than randomBytes, because it caches entropy.
-    const nonceBase64 = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex").toString("base64");
-    const body = { nonceBase64, ttlMs: Math.round(hold.sessionTtlMs), labels: processLabels() };
-    hold.plainOpenRequest = body;
-    // Without a response, a claim in this request cannot be cancelled. So it must not block others for long, or depose a leader.
-    const lasting = hold.ttlMs > defaultTtlMs || hold.fields.atLeastMs || hold.fields.preempt;
-    if (lasting || now() < this.#core.separateClaimsUntil) return this.#sendOpen(() => body);
-    try {
-      return await this.#sendOpen(() => {
-        hold.openRequest ??= { ...body, createdUnixMs: Date.now() };
-        return { ...hold.openRequest, [hold.method.toLowerCase()]: this.#claimRequest() };
-      });
-    } catch (error) {
-      hold.signal.throwIfAborted();
-      if (!isRetryable(error)) hold.openRequest = undefined; // otherwise the cluster may still grant the claim
-      if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
-      if (hasCode(error, "SESSION_NOT_FOUND")) {
-        // An earlier attempt may have acquired the lock in a session that has since ended.
-        this.#core.log("info", `the new session has ended, or the clocks differ; requesting ${JSON.stringify(hold.name)} again`);
-      }
-    }
-    const response = await this.#sendOpen(() => body);
-    this.#core.separateClaimsUntil = now() + separateClaimsMs;
-    return response;
-  }
-
-  /** @param {() => object} body */
-  async #sendOpen(body) {
-    const timedBody = () => {
-      this.#sentAt ||= now();
-      return body();
-    };
-    const timeoutMs = Math.min(leaderlessTimeoutMs, Math.max(silenceTimeoutMs, this.#waitMs ?? Infinity));
-    const onSend = () => {
-      this.#hold.wasSent = true;
-    };
-    const send = () => this.#core.transport.request("OpenSession", timedBody, { timeoutMs, signal: this.#hold.signal, onSend });
-    const closing = [...closingSessions];
-    try {
-      return await send();
-    } catch (error) {
-      if (!hasCode(error, "LIMIT_REACHED") || !closing.length) throw error;
-    }
-    await Promise.all(closing); // their sessions may be what fills the quota
-    return send();
-  }
-
-  /** Sends the claim until it is decided, and returns the grant. @param {boolean} tryOnly @returns {Promise<any>} */
-  async #waitForGrant(tryOnly) {
-    const hold = this.#hold;
-    const { requests, waiters } = this.#core.limits;
-    const send = () => {
-      hold.request ??= this.#numberedClaim(tryOnly);
-      return this.#sendClaim(hold.request);
-    };
-    let grant;
-    // A free lock needs no long poll.
-    if (!tryOnly && waiters.full() && !hold.request) {
-      grant = await this.#waitForGrant(true).catch((error) => {
-        if (!(error instanceof NotGranted)) throw error;
-      });
-    }
-    for (let first = true; !grant; first = false) {
-      const leftMs = tryOnly ? 0 : this.#waitDeadline - now();
-      if (leftMs <= 0) {
-        grant = await requests.run(send, hold.signal); // the node responds at once
-        continue;
-      }
-      const admitted = await waiters.enter("", hold.signal, leftMs, first);
-      if (admitted) grant = await send().finally(() => waiters.leave());
-    }
-    return grant;
-  }
-
-  /** Sends the claim once. undefined: it is not decided, and keeps its place. @param {{ try?: boolean }} request */
-  async #sendClaim(request) {
-    const hold = this.#hold;
-    const { limits, transport } = this.#core;
-    hold.check();
-    this.#sentAt = now();
-    try {
-      if (request.try) return await transport.retryUntil(hold.method, request, hold.deadline, hold.signal);
-      // The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
-      const timeoutMs = (Math.min(maxProbeTimeoutMs, hold.ttlMs / 2) * maxPolls) / (maxPolls + limits.waiters.waiting);
-      return await transport.poll(hold.method, request, Math.max(timeoutMs, 250 + 2 * transport.latencyMs), hold.exchange);
-    } catch (/** @type {any} */ error) {
-      if (isRetryable(error)) return pause(transport.backoffMs(error), hold.signal);
-      if (hasCode(error, "HELD", "WAIT_TIMED_OUT", "DEADLOCK")) hold.request = undefined;
-      throw hasCode(error, "HELD", "WAIT_TIMED_OUT") ? this.#notGranted(error.details) : error;
-    }
-  }
-
-  /** @param {Record<string, any>} details */
-  #notGranted(details) {
-    return new NotGranted(details.code, `${this.#hold.name}: ${describeRejection(details)}`, details);
-  }
-
-  /** Sets when atMostMs ends the hold. The time counts from sending the request, so the holder stops first. @param {number} leftMs */
-  async #startMaxHold(leftMs) {
-    const hold = this.#hold;
-    const { limits, transport } = this.#core;
-    let deadline = this.#sentAt + leftMs;
-    // If the request has waited in the queue, get a fresh figure.
-    if (now() - this.#sentAt > leftMs / 20) {
-      const sent = now();
-      const repeatClaim = () => transport.retryUntil(hold.method, hold.request ?? {}, hold.deadline, hold.signal);
-      const { atMostMs = 0 } = await limits.requests.run(repeatClaim, hold.signal).catch((error) => {
-        throw hasCodePrefix(error, "CLAIM_") ? new Lost(error.code, `${hold.name}: ${error.details.message}`, error.details) : error;
-      });
-      deadline = Math.max(deadline, sent + Number(atMostMs));
-    }
-    hold.endAt(deadline - clockErrorMs);
-  }
-}
+/** Returns a short name for what was thrown. An error's message may contain secrets. @param {unknown} error */
+const typeNameOf = (error) => (error instanceof Error && /^\w{1,100}$/.test(error.name) ? error.name : "an error");
 
 // A singleton worker: it runs while this process leads, and campaigns again after a loss.
 
@@ -4056,8 +4853,7 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      await hold.endReport;
-      if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
+      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
@@ -4152,12 +4948,12 @@ const maxWriteAttempts = 10; // while operators keep changing a record
 /**
  * Writes a job's record, and returns its new revision. undefined: the record has changed since it was read, because conch once
  * pause and rm do not take the lock.
- * @param {Hold} lock @param {{ value?: string, valueBase64?: string }} record @param {string} revision At which it was last changed.
- * @returns {Promise<string | undefined>}
+ * @param {Hold} lock @param {Uint8Array} record @param {number | undefined} revision At which it was last changed.
+ * @returns {Promise<number | undefined>}
  */
 async function writeRecord(lock, record, revision) {
   const key = `once/${lock.name}`;
-  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, ...record } }] };
+  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, value: record } }] };
   const response = await lock.writeKey(key, { txn });
   return response.results[0].txn.succeeded ? response.revision : undefined;
 }
@@ -4295,7 +5091,7 @@ const onceOptionTypes = {
 
 /** @param {Record<string, any>} run A run in a plan. @returns {JobRun} */
 function jobRun({ beginUnixMs, endUnixMs, startedUnixMs, attempt = 0, missed = 0, host = "", exited, exitCode = 0 }) {
-  const [begin, end, started] = [beginUnixMs, endUnixMs, startedUnixMs].map((ms) => new Date(Number(ms ?? 0)));
+  const [begin, end, started] = [beginUnixMs, endUnixMs, startedUnixMs].map((ms) => new Date(ms ?? 0));
   return { begin, end, attempt, missed, host, started, exit: exited ? exitCode : undefined };
 }
 
@@ -4338,7 +5134,7 @@ class JobCall {
       try {
         plan = await this.#planStart(lock);
         if (lock && plan?.action === "RUN") {
-          const { result, next } = await keepingProcessAlive(this.#run(lock, plan, job));
+          const { result, next } = await this.#run(lock, plan, job);
           if (result) return result;
           plan = next;
         }
@@ -4347,8 +5143,8 @@ class JobCall {
       }
       plan ??= await this.#plan(undefined, {}, this.#signal);
       if (plan.action !== "WAIT") return this.#skipped(plan);
-      await pause(Number(plan.delayMs ?? 0), this.#signal);
-      const waited = await this.#waitForLock(Number(plan.waitMs ?? 0));
+      await pause(plan.delayMs ?? 0, this.#signal);
+      const waited = await this.#waitForLock(plan.waitMs ?? 0);
       if (!waited.lock) return this.#skipped(waited.skip);
       lock = waited.lock;
     }
@@ -4393,10 +5189,9 @@ class JobCall {
    * @returns {Promise<{ result?: JobResult<unknown>, next?: Record<string, any> }>}
    */
   async #run(lock, plan, job) {
-    const began = node_perf_hooks.performance.now();
+    const began = perfHooks.performance.now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
-    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(node_perf_hooks.performance.now() - began) };
-    await lock.endReport;
+    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(perfHooks.performance.now() - began) };
     const held = lock.remainingMs() > 0;
     if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;
@@ -4406,10 +5201,10 @@ class JobCall {
       recordError = error;
       warnNotRecorded(this.#name, error);
     }
-    const skew = plan.skewMs && clockSkewError(this.#name, Number(plan.skewMs), true);
+    const skew = plan.skewMs && clockSkewError(this.#name, plan.skewMs, true);
     if (outcome.status === "rejected" || !held) {
       if (skew) warn(skew.message, skew.code); // the caller gets the job's own error
-      this.#fail(outcome.status === "rejected" ? outcome.reason : lock.signal.reason);
+      this.#fail(outcome.status === "rejected" ? outcome.reason : lock.reason);
       return { next };
     }
     if (skew) throw skew;
@@ -4432,7 +5227,7 @@ class JobCall {
     const run = plan.run && jobRun(plan.run);
     if (this.#failure && run?.exit !== 0) throw this.#failure.error;
     if (plan.action === "PAUSED") return { ran: false, paused: true };
-    if (plan.skewMs) throw clockSkewError(this.#name, Number(plan.skewMs), false);
+    if (plan.skewMs) throw clockSkewError(this.#name, plan.skewMs, false);
     return { ran: false, paused: false, run };
   }
 
@@ -4442,12 +5237,11 @@ class JobCall {
    * @returns {Promise<Record<string, any>>}
    */
   async #plan(lock, end, signal) {
-    const body = () => ({ ...this.#fields, ...end, token: lock?.token, state: this.#state, calledUnixMs: Date.now() });
     for (let i = 0; i < maxWriteAttempts; i++) {
-      const plan = await this.#core.transport.request("PlanRun", body, { signal });
-      const record = { value: plan.record, valueBase64: plan.recordBase64 };
-      if (lock && (record.value || record.valueBase64)) {
-        const revision = await writeRecord(lock, record, plan.modRevision ?? "0");
+      const body = { ...this.#fields, ...end, token: lock?.token, state: this.#state, calledUnixMs: Date.now() };
+      const plan = await this.#core.request("planRun", body, signal);
+      if (lock && plan.record) {
+        const revision = await writeRecord(lock, plan.record, plan.modRevision);
         if (!revision) continue;
       }
       this.#state = plan.state ?? "";
@@ -4488,278 +5282,119 @@ async function take(core, kind, name, rest) {
   });
 }
 
-// Watches of keys and leaders.
+// Watches of keys and leaders. The engine's Subscription delivers the values.
 
 
-const maxMissed = 1000; // values that a watch reads from the history at a time
-const historyTimeoutMs = 3_000; // for one response of the history, after which a watch continues with the current value
-const slowCallerMs = 1_000; // a caller that takes longer for the values of a key is given the newest value next
+const slowCallerMs = 1_000; // a caller that takes longer for one value of a key is given the newest value next
 
-/** How a watch reads a key. */
-class KeySource {
-  skipsForSlowCallers = true;
-
-  /** @param {string} key */
-  constructor(key) {
-    this.name = key;
-    this.path = pathOf("keys", key);
-  }
-
-  /** @param {any} response */
-  valueIn(response) {
-    return textOf(this.name, response.kvs?.[0]);
-  }
-
-  /**
-   * Yields the values between two responses, newest first.
-   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
-   */
-  async *missedValues(seen, response, request) {
-    for (let count = 0; count < maxMissed; count++) {
-      const revision = Number(response.kvs?.[0]?.modRevision ?? 0) - 1;
-      if (revision <= Number(seen.revision)) return;
-      response = await request("Range", { key: this.name, revision });
-      yield this.valueIn(response);
-    }
-  }
-}
-
-/** How a watch reads the leader of an election. */
-class LeaderSource {
-  skipsForSlowCallers = false;
-
-  /** @param {string} name */
-  constructor(name) {
-    this.name = name;
-    this.path = pathOf("elections", name);
-  }
-
-  /** @param {any} response */
-  valueIn(response) {
-    return textOf(this.name, response.election?.leader);
-  }
-
-  /**
-   * Yields the values of the leaders between two responses, newest first.
-   * @param {any} seen @param {any} response @param {(method: string, body: object) => Promise<any>} request
-   */
-  async *missedValues(seen, { election = {} }, request) {
-    const first = seen.election?.createRevision === election.createRevision ? Number(seen.election?.term ?? 0) + 1 : 1;
-    const last = Number(election.term ?? 0) - (election.leader ? 1 : 0);
-    if (first > last) return;
-    const limit = Math.min(last - first + 17, maxMissed); // further leaders may have followed
-    const { tenures = [] } = await request("ElectionHistory", { name: this.name, limit });
-    const missed = tenures.filter((/** @type {any} */ t) => t.term >= first && t.term <= last && t.fromRevision > Number(seen.revision));
-    for (const tenure of missed.reverse()) yield textOf(this.name, tenure);
-    if (missed.length <= last - first) throw new ConchError("COMPACTED", "the history lacks some of the missed leaders");
-  }
-}
-
-/** A long poll of a watch, which stays open while the watch checks its node. */
-class WatchPoll {
-  /** @type {PromiseSettledResult<any> | undefined} */
-  outcome;
-  #onOutcome = () => {};
-
-  /** @param {Core} core @param {string} path @param {string} after The revision that the watch has seen. @param {AbortSignal} signal */
-  constructor({ limits, transport }, path, after, signal) {
-    this.after = after;
-    this.exchange = new Exchange(signal);
-    Promise.allSettled([transport.poll(`${path}?after=${after}`, undefined, pollSilenceMs, this.exchange).catch(allowNotFound)]).then(
-      ([outcome]) => {
-        limits.endOptionalPoll();
-        this.outcome = outcome;
-        this.#onOutcome();
-      },
-    );
-  }
-
-  /** Waits for the outcome, which an abort also causes, or for a time. @param {number} timeoutMs */
-  async wait(timeoutMs) {
-    if (this.outcome) return;
-    await new Promise((resolve) => {
-      const timer = setTimeout(resolve, timeoutMs);
-      this.#onOutcome = () => resolve(clearTimeout(timer));
-    });
-  }
-}
-
-/** Follows a source. A long poll reports a change at once, and every 3 s without a change a linearizable read checks the node. */
+/** Follows a key or a leader, with one subscription after the other. A watch that the caller has dropped starts no further one. */
 class Watch {
   #core;
-  #source;
+  #space;
+  #name;
   /** @type {WatchOptions} */
   #options;
-  #signal;
   #skipLog;
-  /** @type {any} */
-  #seen; // the last response
-  #seenAt = 0;
-  /** @type {WatchPoll | undefined} */
-  #poll;
+  #subscription = 0; // the ID of the running one
+  /** @type {object | undefined} */
+  #position; // up to which the events are consumed; undefined: the next subscription reads the current value
+  /** @type {any[]} */
+  #events = [];
+  #wake = () => {};
+  #isFirst = true;
+  #isConnected = true;
 
-  /** @param {Core} core @param {KeySource | LeaderSource} source @param {WatchOptions} options */
-  constructor(core, source, options) {
+  /** @param {Core} core @param {"KEYS" | "ELECTIONS"} space @param {string} name @param {WatchOptions} options */
+  constructor(core, space, name, options) {
     this.#core = core;
-    this.#source = source;
-    this.#options = readOptions(source.name, options, { signal: "AbortSignal", onConnection: "function" });
-    this.#signal = core.signal;
+    this.#space = space;
+    this.#name = name;
+    this.#options = readOptions(name, options, { signal: "AbortSignal", onConnection: "function" });
     this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
 
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
   async *values() {
-    await this.#withSignal(async () => {
-      this.#seen = await this.#core.transport.request(this.#source.path, undefined, { signal: this.#signal }).catch(allowNotFound);
-    });
-    this.#seenAt = now();
-    let last = this.#source.valueIn(this.#seen);
-    yield last;
-    for (;;) {
-      for (const value of await this.#withSignal(() => this.#waitForChange(last))) {
-        if (value === last) continue;
-        last = value;
-        yield value;
+    /** @type {string | undefined | null} */
+    let last = null;
+    try {
+      for (;;) {
+        for (const bytes of await this.#nextValues()) {
+          const value = bytes && textOf(this.#name, bytes);
+          if (value === last) continue;
+          last = value;
+          const yieldedAt = now();
+          yield value;
+          if (this.#space === "ELECTIONS" || now() - yieldedAt <= slowCallerMs) continue;
+          this.#unsubscribe();
+          this.#position = undefined;
+          break;
+        }
       }
+    } finally {
+      this.#unsubscribe();
     }
   }
 
-  /**
-   * Runs a step of the watch. Nothing stays open between steps, because the caller may drop the watch without ending it.
-   * @template T @param {() => Promise<T>} step
-   */
-  async #withSignal(step) {
+  /** Handles events until one has values. It leaves no listener on a signal. @returns {Promise<(Uint8Array | undefined)[]>} */
+  async #nextValues() {
+    const { thread } = this.#core;
     const { signal, unlink } = linkSignals(this.#core.signal, this.#options.signal);
-    this.#signal = signal;
+    const unsubscribe = onAbort(signal, () => this.#wake());
+    thread.retain();
     try {
-      return await step();
+      for (;;) {
+        signal.throwIfAborted();
+        const event = this.#events.shift();
+        if (event?.type === "values") return this.#accept(event);
+        if (event) this.#handle(event);
+        else await this.#awaitEvent();
+      }
     } finally {
-      this.#poll?.exchange.abandon();
-      this.#poll = undefined;
+      thread.release();
+      unsubscribe();
       unlink();
     }
   }
 
-  /** Returns the next values, of which one differs from the last value. @param {string | undefined} last */
-  async #waitForChange(last) {
-    let skip = this.#source.skipsForSlowCallers && now() - this.#seenAt > slowCallerMs;
-    let checkAt = now() + probeIntervalMs;
-    for (;;) {
-      let values = now() < checkAt ? await this.#awaitPoll(checkAt, skip) : undefined;
-      if (!values) {
-        values = await this.#check();
-        checkAt = now() + probeIntervalMs;
-        if (this.#poll) this.#core.transport.movePoll(this.#poll.exchange);
-      }
-      if (values.some((value) => value !== last)) return values;
-      skip = false;
-    }
+  #awaitEvent() {
+    const state = { position: this.#position, isFirst: this.#isFirst, isConnected: this.#isConnected };
+    this.#subscription ||= this.#core.start({ op: "watch", space: this.#space, key: this.#name, ...state }, (event) => {
+      if (event.last) this.#subscription = 0;
+      if (event.type === "rejected") return this.#onRejected(event.failure);
+      this.#events.push(event);
+      this.#wake();
+    });
+    return new Promise((resolve) => {
+      this.#wake = () => resolve(undefined);
+    });
   }
 
-  /**
-   * Returns the values that the long poll reports, or undefined when it is time for a check.
-   * @param {number} checkAt @param {boolean} skip Only the newest value is wanted.
-   */
-  async #awaitPoll(checkAt, skip) {
-    const { limits, transport } = this.#core;
-    const admitted = !this.#poll && limits.tryStartOptionalPoll();
-    if (admitted) this.#poll = new WatchPoll(this.#core, this.#source.path, this.#seen.revision, this.#signal);
-    const poll = this.#poll;
-    if (!poll) return pause(Math.max(0, checkAt - now()), this.#signal);
-    await poll.wait(Math.max(0, checkAt - now()));
-    if (!poll.outcome) return undefined;
-    this.#poll = undefined;
-    try {
-      if (poll.outcome.status === "rejected") throw poll.outcome.reason;
-      const response = poll.outcome.value;
-      const overtaken = poll.after !== this.#seen.revision && Number(response?.revision) < Number(this.#seen.revision); // by a check
-      return !response || overtaken ? [] : await this.#accept(response, now(), skip);
-    } catch (error) {
-      if (!isTransient(error)) throw error;
-      return await pause(transport.backoffMs(error), this.#signal);
-    }
+  /** @param {any} event */
+  #accept({ values, position, gap }) {
+    if (gap) this.#skipLog.warn("watch", this.#name, toError(gap), "skipping any missed values");
+    this.#position = position;
+    this.#isFirst = false;
+    return values;
   }
 
-  /** Reads the present state, from one node after the other, until a node with a quorum responds. Returns the new values. */
-  async #check() {
-    const { limits, transport } = this.#core;
-    const signal = this.#signal;
-    const began = now();
-    let connected = true;
-    for (let failures = 0; ; failures++) {
-      const timeoutMs = Math.min(transport.timeoutMs(failures), maxProbeTimeoutMs);
-      const queuedAt = now();
-      const read = async () => {
-        const response = await transport.attempt(this.#source.path, undefined, timeoutMs, { signal }).catch(allowNotFound);
-        // The wait for a slot counts only if the history has failed meanwhile, so that the timeouts of many watches do not add up.
-        return this.#accept(response, this.#core.historyFailedAt > queuedAt ? queuedAt : now(), false);
-      };
-      const values = await limits.requests.run(read, signal).catch((error) => {
-        if (!isTransient(error)) throw error;
-        // A single rejection can come from a credential that is being replaced.
-        if (failures > 0 && hasCode(error, "UNAUTHENTICATED")) {
-          this.#core.credentialLog.warn("watch", this.#source.name, error, "retrying until the credential is accepted");
-        }
-      });
-      if (values) {
-        if (!connected) this.#options.onConnection?.(true);
-        return values;
-      }
-      if (connected && now() - began >= probeIntervalMs) {
-        connected = false;
-        this.#options.onConnection?.(false);
-      }
-      await pause(retryPauseMs(failures + 1), signal);
-    }
+  /** @param {any} event */
+  #handle({ failure, isConnected }) {
+    if (failure) throw toError(failure);
+    this.#isConnected = isConnected;
+    this.#options.onConnection?.(isConnected);
   }
 
-  /**
-   * Reads past events. After a transient error, it tries again if the deadline allows it.
-   * @param {string} method @param {object} body @param {number} deadline
-   */
-  async #readHistory(method, body, deadline) {
-    const { transport } = this.#core;
-    for (;;) {
-      try {
-        return await transport.readHistory(method, body, deadline, this.#signal);
-      } catch (error) {
-        if (!isTransient(error)) throw error;
-        const pauseMs = transport.backoffMs(error);
-        if (now() + pauseMs >= deadline) throw error;
-        await pause(pauseMs, this.#signal);
-      }
-    }
+  /** @param {Record<string, any>} failure */
+  #onRejected(failure) {
+    this.#core.refreshSettings();
+    this.#core.credentialLog.warn("watch", this.#name, toError(failure), "retrying until the credential is accepted");
   }
 
-  /**
-   * Advances the watch to a response, and returns the values up to it, oldest first. Catching up takes as long as the history keeps
-   * responding. If a node with a quorum does not deliver the missed values, they are skipped. If the node has failed, this throws.
-   * @param {any} response @param {number} since When the timeout of the first request starts.
-   * @param {boolean} skip Only the newest value is wanted.
-   */
-  async #accept(response, since, skip) {
-    const { transport } = this.#core;
-    const values = [this.#source.valueIn(response)];
-    /** @param {string} method @param {object} body */
-    const request = async (method, body) => {
-      const past = await this.#readHistory(method, body, since + historyTimeoutMs);
-      since = now();
-      return past;
-    };
-    try {
-      if (!skip) for await (const value of this.#source.missedValues(this.#seen, response, request)) values.push(value);
-    } catch (error) {
-      this.#signal.throwIfAborted();
-      if (!(error instanceof ConchError)) throw error;
-      if (isTransient(error)) {
-        await transport.attempt("WhoAmI", {}, transport.timeoutMs(), { signal: this.#signal });
-        this.#core.historyFailedAt = now();
-      }
-      this.#skipLog.warn("watch", this.#source.name, error, "skipping any missed values");
-    }
-    this.#seen = response;
-    this.#seenAt = now();
-    return values.reverse();
+  #unsubscribe() {
+    this.#core.thread.cancel(this.#subscription);
+    this.#subscription = 0;
+    this.#events = [];
   }
 }
 
@@ -4844,7 +5479,10 @@ class Client {
       .join("@")
       .replace(/[^ -~]/g, "?")
       .slice(0, 128);
-    await this.#core.transport.writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
+    const body = { name, capacity: Number(capacity), reason, by };
+    checkWholeNumbers(name, { capacity: body.capacity });
+    await this.#core.request("whoAmI", {}); // finds a node with a quorum, because the resize is sent only once
+    await this.#core.request("resizeSemaphore", body);
   }
 
   /**
@@ -4854,8 +5492,8 @@ class Client {
    */
   async get(key) {
     checkString("the key", key);
-    const { kvs } = await this.#core.transport.request("Range", { key }, { signal: this.#core.signal });
-    return textOf(key, kvs?.[0]);
+    const { kvs } = await this.#core.request("range", { key }, this.#core.signal);
+    return kvs && textOf(key, kvs[0].value);
   }
 
   /**
@@ -4866,7 +5504,7 @@ class Client {
    */
   watch(key, options = {}) {
     checkString("the key", key);
-    return new Watch(this.#core, new KeySource(key), watchOptions(arguments, options)).values();
+    return new Watch(this.#core, "KEYS", key, watchOptions(arguments, options)).values();
   }
 
   /**
@@ -4877,7 +5515,7 @@ class Client {
    */
   watchLeader(name, options = {}) {
     checkString("the name", name);
-    return new Watch(this.#core, new LeaderSource(name), watchOptions(arguments, options)).values();
+    return new Watch(this.#core, "ELECTIONS", name, watchOptions(arguments, options)).values();
   }
 
   /**
@@ -4899,12 +5537,13 @@ class Client {
 // The public names, and the functions that use the client of the environment.
 
 
-const settingVariables = ["CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
+const settingNames = ["URL", "ENDPOINTS", "CELL", "CREDENTIAL_FILE", "CACERT", "CERT", "KEY", "TLS_KEY", "INSECURE"];
+const settingVariables = settingNames.map((name) => `CONCH_${name}`);
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
 
-/** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
+/** Returns the same client while the environment stays the same, so that its settings are read once. */
 function defaultClient() {
   const environment = JSON.stringify(settingVariables.map((name) => process.env[name]));
   if (cached?.environment !== environment) cached = { environment, client: new Client() };

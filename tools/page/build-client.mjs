@@ -26,13 +26,28 @@ function emit(name, text) {
 /** In one file, the types are in scope without imports. @param {string} code */
 const dropTypeImports = (code) => code.replace(/^\/\*\* @import [^]*?\*\/\n+/gm, "");
 
-const bundle = await rollup({
-  input: join(client, "src/index.mjs"),
-  external: /^node:/,
-  onwarn(warning) {
-    throw new Error(warning.message);
-  },
-  plugins: [{ name: "drop-type-imports", transform: dropTypeImports }],
+/** @param {string} entry @param {import("rollup").Plugin[]} plugins */
+function load(entry, ...plugins) {
+  return rollup({
+    input: join(client, "src", entry),
+    external: /^node:/,
+    onwarn(warning) {
+      throw new Error(warning.message);
+    },
+    plugins: [{ name: "drop-type-imports", transform: dropTypeImports }, ...plugins],
+  });
+}
+
+// The engine is embedded as text, because bundlers and coverage tools rewrite functions, and move files.
+const [engine] = (await (await load("engine/main.mjs")).generate({ format: "cjs", generatedCode: "es2015" })).output;
+const engineModule = `
+/** The engine, as the body of a function of require and exports. @type {string} */
+export const engineText = \`${engine.code.replace(/[\\`]|\$(?=\{)/g, "\\$&")}\`;
+`;
+const bundle = await load("index.mjs", {
+  name: "embed-engine",
+  resolveId: (id) => (id === "./engine-text.mjs" ? id : null),
+  load: (id) => (id === "./engine-text.mjs" ? engineModule : null),
 });
 // Node loads conch.cjs for both require and import, so that a program has one copy of each class.
 const banner = `${read(client, "src/header.txt")}\n// Generated from the modules in src by make node-client. Do not edit.\n`;

@@ -1,9 +1,8 @@
 // The handle that a caller gets for a lock or a leadership.
 
 import { checkString, readOptions } from "./arguments.mjs";
-import { invalid, isRetryable } from "./errors.mjs";
-import { keepingProcessAlive } from "./timing.mjs";
-import { allowNotFound, lossyValue } from "./wire.mjs";
+import { hasCode, invalid, retryableCodes } from "./errors.mjs";
+import { lossyValue } from "./wire.mjs";
 
 /** @import { Hold } from "./hold.mjs" */
 /** @import { Candidate } from "./types.mjs" */
@@ -49,7 +48,7 @@ export class Claim {
   /** Throws Lost if another client may hold the lock. */
   check() {
     this.#lossReported = this.#hold.isOver();
-    this.signal.throwIfAborted();
+    if (this.#lossReported) throw this.#hold.reason;
   }
 
   /**
@@ -63,7 +62,7 @@ export class Claim {
     checkString(`${key}: the value`, value);
     const { temporary = false } = readOptions(key, options, { temporary: "boolean" });
     this.#hold.hasTemporaryKeys ||= temporary;
-    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? this.session : "0" } }));
+    await this.#notingLoss(this.#hold.writeKey(key, { put: { key, value, session: temporary ? Number(this.session) : 0 } }));
   }
 
   /**
@@ -77,7 +76,7 @@ export class Claim {
     checkString(`${hold.name}: the value`, value);
     if (isLock && hold.fields.items[0].mode !== "EXCLUSIVE") throw invalid(hold.name, "only an exclusive lock can have a value");
     hold.needsRelease = true; // so that the next holder can tell a finished predecessor from a failed one
-    await this.#notingLoss(hold.write("Proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
+    await this.#notingLoss(hold.write("proclaim", { name: hold.name, token: hold.token, value, ...(isLock && { lock: true }) }));
   }
 
   /**
@@ -87,10 +86,13 @@ export class Claim {
   async candidates() {
     const { core, kind, name } = this.#hold;
     if (kind !== "elections") throw invalid(name, "candidates() requires an election, but this is a lock");
-    const { election } = await core.transport.request("ShowElection", { name }).catch(allowNotFound);
-    return (election?.candidates ?? []).map((/** @type {any} */ candidate) => {
-      const { session, priority = 0, labels = {} } = candidate;
-      return { session, value: lossyValue(candidate), priority, labels };
+    const { election } = await core.request("showElection", { name }).catch((error) => {
+      if (!hasCode(error, "NOT_FOUND")) throw error;
+      return {};
+    });
+    return Array.from(election?.candidates ?? [], (/** @type {any} */ candidate) => {
+      const { session, priority = 0, labels } = candidate;
+      return { session: String(session), value: lossyValue(candidate), priority, labels: { ...labels } };
     });
   }
 
@@ -107,10 +109,11 @@ export class Claim {
     if (!session) throw invalid(hold.name, "the candidate is missing: pass an element of candidates(), or its session");
     hold.transferring = true;
     try {
-      await this.#notingLoss(hold.write("Transfer", { name: hold.name, token: hold.token, to: session }));
+      await this.#notingLoss(hold.write("transfer", { name: hold.name, token: hold.token, to: Number(session) }));
     } catch (error) {
       hold.transferring = false;
-      if (isRetryable(error)) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
+      const isUnknown = hasCode(error, ...retryableCodes);
+      if (isUnknown) hold.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead");
       throw error;
     }
     hold.needsRelease = false;
@@ -123,7 +126,6 @@ export class Claim {
    */
   release = async () => {
     try {
-      if (this.#hold.endReport) await this.#hold.endReport;
       if (!this.#hold.released && !this.#lossReported) this.check();
     } finally {
       await this.#hold.close();
@@ -140,7 +142,7 @@ export class Claim {
     try {
       await write;
     } catch (error) {
-      this.#lossReported ||= error === this.signal.reason;
+      this.#lossReported ||= error === this.#hold.reason;
       throw error;
     }
   }
@@ -155,12 +157,10 @@ export async function runWhileHeld(hold, work) {
   hold.hasWork = true;
   try {
     hold.check();
-    const result = await keepingProcessAlive(work(new Claim(hold)));
-    if (hold.endReport) await hold.endReport;
+    const result = await work(new Claim(hold));
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
-    if (hold.endReport) await hold.endReport;
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
     await hold.close();

@@ -5,8 +5,9 @@ import { Core } from "./core.mjs";
 import { processLabels } from "./labels.mjs";
 import { runLead } from "./lead.mjs";
 import { runOnce } from "./once.mjs";
+import { checkWholeNumbers } from "./options.mjs";
 import { take } from "./take.mjs";
-import { KeySource, LeaderSource, Watch } from "./watch.mjs";
+import { Watch } from "./watch.mjs";
 import { textOf } from "./wire.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
@@ -91,7 +92,10 @@ export class Client {
       .join("@")
       .replace(/[^ -~]/g, "?")
       .slice(0, 128);
-    await this.#core.transport.writeAtMostOnce("ResizeSemaphore", { name, capacity, reason, by });
+    const body = { name, capacity: Number(capacity), reason, by };
+    checkWholeNumbers(name, { capacity: body.capacity });
+    await this.#core.request("whoAmI", {}); // finds a node with a quorum, because the resize is sent only once
+    await this.#core.request("resizeSemaphore", body);
   }
 
   /**
@@ -101,8 +105,8 @@ export class Client {
    */
   async get(key) {
     checkString("the key", key);
-    const { kvs } = await this.#core.transport.request("Range", { key }, { signal: this.#core.signal });
-    return textOf(key, kvs?.[0]);
+    const { kvs } = await this.#core.request("range", { key }, this.#core.signal);
+    return kvs && textOf(key, kvs[0].value);
   }
 
   /**
@@ -113,7 +117,7 @@ export class Client {
    */
   watch(key, options = {}) {
     checkString("the key", key);
-    return new Watch(this.#core, new KeySource(key), watchOptions(arguments, options)).values();
+    return new Watch(this.#core, "KEYS", key, watchOptions(arguments, options)).values();
   }
 
   /**
@@ -124,7 +128,7 @@ export class Client {
    */
   watchLeader(name, options = {}) {
     checkString("the name", name);
-    return new Watch(this.#core, new LeaderSource(name), watchOptions(arguments, options)).values();
+    return new Watch(this.#core, "ELECTIONS", name, watchOptions(arguments, options)).values();
   }
 
   /**

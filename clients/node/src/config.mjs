@@ -6,9 +6,8 @@ import { readOptions } from "./arguments.mjs";
 import { isClusterUrl, parseClusterUrl } from "./cluster-url.mjs";
 import { Credentials } from "./credentials.mjs";
 import { parseEndpoints } from "./endpoint.mjs";
-import { ConchError, messageOf } from "./errors.mjs";
+import { ConchError } from "./errors.mjs";
 
-/** @import { Endpoint } from "./endpoint.mjs" */
 /** @import { ClientOptions } from "./types.mjs" */
 
 // An access token, a JWT, a cluster URL, or PEM text, also in base64.
@@ -103,54 +102,41 @@ function checkedLogger(logger) {
   throw new TypeError("Client: logger must have the methods info and warn, as console does");
 }
 
-/** Where a client connects, and how it authenticates. */
+/** Lets JSON restore every kind of bytes as a Buffer. @param {string} _key @param {any} value */
+function replaceBytes(_key, value) {
+  return ArrayBuffer.isView(value) ? Buffer.from(value.buffer, value.byteOffset, value.byteLength).toJSON() : value;
+}
+
+/** The settings of a client. The program may replace the access token or the certificate in its options at any time. */
 export class Config {
+  /** The settings for the engine: as JSON, by which equal clients share a connection. @type {string | object} */
+  engineSettings = "";
+  /** The settings for TLS have functions or native objects, which cannot pass to another thread. */
+  needsCallerThread;
   #options;
   #settings;
-  #credentials;
+  /** @type {unknown[]} */
+  #secrets = []; // the values in the options that engineSettings was made from
 
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
     this.#settings = readSettings(endpoints, options);
-    this.#options = options || {}; // not a copy, because the caller may replace the access token or the certificate in it
+    this.#options = options || {};
     this.logger = checkedLogger(this.#options.logger);
-    this.endpoints = parseEndpoints(this.#settings.endpoints.join(","));
-    this.cell = this.#settings.cell;
-    this.hasClusterKey = Boolean(this.#settings.clusterKey);
-    this.#credentials = new Credentials(this.#settings);
-    this.#credentials.read(); // a file that is missing or invalid now is an error of the caller
+    new Credentials(this.#settings).read(); // a file that is missing or invalid now is an error of the caller
+    const { tls = {} } = this.#settings;
+    this.needsCallerThread = Boolean(tls.secureContext) || Object.values(tls).some((value) => typeof value === "function");
+    this.refresh();
   }
 
-  /** Returns the current TLS settings and access token for a request. @param {Endpoint} endpoint */
-  credentialsFor(endpoint) {
-    let credentials;
-    try {
-      credentials = this.#readCredentials();
-    } catch (error) {
-      // The files are probably being renewed, so the request is retried.
-      throw new ConchError("UNAVAILABLE", `the access token or the certificate cannot be read: ${messageOf(error)}`);
-    }
-    if (credentials.token && !credentials.tls && !endpoint.isLoopback && !this.#settings.insecure) {
-      throw new ConchError("INVALID_ARGUMENT", `the access token does not go to ${endpoint.text} without TLS: set CONCH_CACERT`);
-    }
-    return credentials;
-  }
-
-  readToken() {
-    return this.#readCredentials().token;
-  }
-
-  /** Returns the client certificate, or the PKCS #12 archive that contains it, if there is one. */
-  readCertificate() {
-    /** @type {{ cert?: unknown, pfx?: unknown } | undefined} */
-    const tls = this.#readCredentials().tls;
-    return tls?.cert ?? tls?.pfx;
-  }
-
-  #readCredentials() {
+  /** Takes over what the program has replaced in the options, and reports whether there is anything. */
+  refresh() {
     const { token, tls } = this.#options;
-    if (token) this.#settings.token = String(token);
-    if (tls) this.#settings.tls = tls;
-    return this.#credentials.read();
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key];
+    if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
+    this.#secrets = secrets;
+    const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
+    this.engineSettings = this.needsCallerThread ? settings : JSON.stringify(settings, replaceBytes);
+    return true;
   }
 }

@@ -1,54 +1,46 @@
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
 import { debuglog } from "node:util";
-import { Cleanups } from "./cleanups.mjs";
 import { Config } from "./config.mjs";
-import { CredentialExpiry } from "./credential-expiry.mjs";
 import { ConchError, warn } from "./errors.mjs";
-import { closingSessions } from "./hold.mjs";
-import { KeepAlives } from "./keep-alives.mjs";
-import { Limits } from "./limits.mjs";
-import { Monitor } from "./monitor.mjs";
 import { RetryLog } from "./retry-log.mjs";
-import { keepingProcessAlive, linkSignals, nextTurn } from "./timing.mjs";
-import { Transport } from "./transport.mjs";
+import { callerThread, workerThread } from "./thread.mjs";
+import { linkSignals, nextTurn, onAbort } from "./timing.mjs";
+import { toError } from "./wire.mjs";
 
 /** @import { Hold } from "./hold.mjs" */
 /** @import { ClientOptions } from "./types.mjs" */
 
-const closeGraceMs = 1_000; // for which close waits for the functions that run under locks
+const closeGraceMs = 1_000; // for which close waits for the functions that run under locks, and for overdue releases
 const debug = debuglog("conch");
+let lastClientID = 0;
+
+/** Waits until promises have settled, but at most for the grace of close. @param {Iterable<Promise<unknown>>} promises */
+function settleWithinGrace(promises) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, closeGraceMs);
+    Promise.allSettled(promises)
+      .then(resolve)
+      .finally(() => clearTimeout(timer));
+  });
+}
 
 /** The private state of a Client. */
 export class Core {
-  /** Until when sessions open without their claims, because a node has rejected the combination. */
-  separateClaimsUntil = -Infinity;
-  /** When a watch last gave up on a history that did not respond. */
-  historyFailedAt = -Infinity;
-  /** The holds that were granted, and that the cluster may keep until their release. @type {Set<Hold>} */
-  held = new Set();
-  /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
-  acquisitions = new Set();
-  /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
-  releases = new Set();
+  /** The holds that the engine still has, from their request until their session is closed. @type {Set<Hold>} */
+  holds = new Set();
   /** @type {Set<Promise<unknown>>} */
   #calls = new Set();
   #closing = new AbortController();
-  #logger;
+  #id = ++lastClientID;
+  #config;
 
   /** @param {string | readonly string[]} [endpoints] @param {ClientOptions} [options] */
   constructor(endpoints, options = {}) {
-    const config = new Config(endpoints, options);
-    this.#logger = config.logger;
+    this.#config = new Config(endpoints, options);
+    this.thread = this.#config.needsCallerThread ? callerThread : workerThread;
     /** Aborts when the client is closed. */
     this.signal = this.#closing.signal;
-    this.limits = new Limits();
-    this.transport = new Transport(config, this.limits, (message) => this.log("warn", message));
-    this.cleanups = new Cleanups(this.transport, this.signal);
-    const expiry = new CredentialExpiry(config, this.transport, (message) => this.warn(message, "CREDENTIAL_EXPIRES"));
-    /** @type {Monitor} */
-    this.monitor = new Monitor(this.transport, this.limits, expiry, (dueAt) => this.keepAlives.delaysProbe(dueAt));
-    this.keepAlives = new KeepAlives(this.transport, this.monitor);
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
   }
@@ -60,7 +52,7 @@ export class Core {
 
   /** Writes a warning to the application's logger, or else emits a process warning. @param {string} message @param {string} code */
   warn(message, code) {
-    if (this.#logger) this.log("warn", message);
+    if (this.#config.logger) this.log("warn", message);
     else warn(message, code);
   }
 
@@ -68,14 +60,58 @@ export class Core {
   log(level, message) {
     debug("%s", message);
     try {
-      this.#logger?.[level](`conch: ${message}`);
+      this.#config.logger?.[level](`conch: ${message}`);
     } catch {
       // A faulty logger must not keep a holder from learning of its loss.
     }
   }
 
+  /** Passes a token or certificate on to the engine, if the program has replaced it in the options. */
+  refreshSettings() {
+    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, settings: this.#config.engineSettings });
+  }
+
+  /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
+  start(command, listener) {
+    this.refreshSettings();
+    command.client = this.#id;
+    command.settings = this.#config.engineSettings;
+    return this.thread.start(command, (event) => {
+      if (event.type !== "log") listener(event);
+      else if (event.code) this.warn(event.message, event.code);
+      else this.log(event.level ?? "warn", event.message);
+    });
+  }
+
   /**
-   * Runs a call of the public API, with a signal that also aborts when the client is closed.
+   * Returns the response to a request. The engine repeats the request until a node decides it, or the cluster counts as unavailable.
+   * @param {string} operation @param {object} body @param {AbortSignal} [signal] @param {number} [hold] Makes it a write of that hold.
+   * @returns {Promise<any>}
+   */
+  async request(operation, body, signal, hold) {
+    signal?.throwIfAborted();
+    let unsubscribe = () => {};
+    this.thread.retain();
+    try {
+      /** @type {any} */
+      const event = await new Promise((resolve, reject) => {
+        const id = this.start({ op: hold ? "write" : "call", hold, operation, body }, resolve);
+        unsubscribe = onAbort(signal, () => {
+          this.thread.cancel(id);
+          reject(signal?.reason);
+        });
+      });
+      if (event.failure) throw toError(event.failure);
+      return event.result;
+    } finally {
+      unsubscribe();
+      this.thread.release();
+    }
+  }
+
+  /**
+   * Runs a call of the public API, with a signal that also aborts when the client is closed. The process stays alive meanwhile, also
+   * if the caller's function only waits for the loss of its lock.
    * @template T @param {AbortSignal | undefined} callerSignal @param {(signal: AbortSignal) => Promise<T>} run
    */
   async call(callerSignal, run) {
@@ -83,9 +119,11 @@ export class Core {
     const { signal, unlink } = linkSignals(this.signal, callerSignal);
     const running = run(signal);
     this.#calls.add(running);
+    this.thread.retain();
     try {
       return await running;
     } finally {
+      this.thread.release();
       this.#calls.delete(running);
       unlink();
     }
@@ -94,23 +132,15 @@ export class Core {
   /** Implements Client.close. */
   async close() {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
-    const flushed = keepingProcessAlive(this.cleanups.flush(this.transport.timeoutMs()));
-    for (const hold of this.held) {
+    const released = () => [...this.holds].filter((hold) => hold.released);
+    const overdue = settleWithinGrace(released().map((hold) => hold.finished));
+    for (const hold of this.holds) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
     }
-    await new Promise((resolve) => {
-      const timer = setTimeout(resolve, closeGraceMs);
-      Promise.allSettled(this.#calls)
-        .then(resolve)
-        .finally(() => clearTimeout(timer));
-    });
-    await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
-    await Promise.all(this.releases);
-    await Promise.all([...closingSessions, flushed]);
+    await settleWithinGrace(this.#calls);
+    await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
+    this.thread.post({ op: "disconnect", client: this.#id, settings: this.#config.engineSettings });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
-    this.monitor.abandonPolls();
-    this.keepAlives.standby.close();
-    this.transport.closeIdleConnections();
   }
 }

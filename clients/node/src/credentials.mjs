@@ -15,7 +15,6 @@ const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); //
 
 /** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
 let contexts = []; // most recently used first
-let lastContextID = 0;
 
 /** @param {string} label @param {Buffer} der */
 const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
@@ -38,8 +37,7 @@ function tlsOptions(given) {
   let entry = contexts.find((cached) => isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    lastContextID++;
-    entry = { given, options: { secureContext: createSecureContext(options), ...options, contextID: lastContextID } };
+    entry = { given, options: { secureContext: createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
   return entry.options;

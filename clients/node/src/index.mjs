@@ -10,12 +10,13 @@ export { Client };
 /** @import { Claim } from "./claim.mjs" */
 /** @import { CronOptions, ElectOptions, JobResult, JobRun, Lead, LockOptions, OnceOptions, Take } from "./types.mjs" */
 
-const settingVariables = ["CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"];
+const settingNames = ["URL", "ENDPOINTS", "CELL", "CREDENTIAL_FILE", "CACERT", "CERT", "KEY", "TLS_KEY", "INSECURE"];
+const settingVariables = settingNames.map((name) => `CONCH_${name}`);
 
 /** @type {{ environment: string, client: Client } | undefined} */
 let cached;
 
-/** Returns the same client while the environment stays the same, so that its limits hold for all callers together. */
+/** Returns the same client while the environment stays the same, so that its settings are read once. */
 function defaultClient() {
   const environment = JSON.stringify(settingVariables.map((name) => process.env[name]));
   if (cached?.environment !== environment) cached = { environment, client: new Client() };

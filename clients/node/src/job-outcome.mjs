@@ -9,12 +9,12 @@ export const maxWriteAttempts = 10; // while operators keep changing a record
 /**
  * Writes a job's record, and returns its new revision. undefined: the record has changed since it was read, because conch once
  * pause and rm do not take the lock.
- * @param {Hold} lock @param {{ value?: string, valueBase64?: string }} record @param {string} revision At which it was last changed.
- * @returns {Promise<string | undefined>}
+ * @param {Hold} lock @param {Uint8Array} record @param {number | undefined} revision At which it was last changed.
+ * @returns {Promise<number | undefined>}
  */
 export async function writeRecord(lock, record, revision) {
   const key = `once/${lock.name}`;
-  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, ...record } }] };
+  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, value: record } }] };
   const response = await lock.writeKey(key, { txn });
   return response.results[0].txn.succeeded ? response.revision : undefined;
 }

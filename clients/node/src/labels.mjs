@@ -35,8 +35,9 @@ function readProcessLabels() {
  * @param {Record<string, string>} given @param {Record<string, string>} defaults
  */
 export function withDefaultLabels(given, defaults) {
+  let count = Object.keys(given).length;
+  if (!count) return defaults;
   const labels = { ...given };
-  let count = Object.keys(labels).length;
   let bytes = Buffer.byteLength(Object.entries(labels).flat().join(""));
   for (const [key, value] of Object.entries(defaults)) {
     const size = Buffer.byteLength(key + value);
@@ -48,7 +49,7 @@ export function withDefaultLabels(given, defaults) {
   return labels;
 }
 
-/** Rejects labels that JSON would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
+/** Rejects labels that the encoding would drop or change, such as a Map. @param {string} name @param {Record<string, string>} labels */
 export function checkLabels(name, labels) {
   if (!labels || typeof labels !== "object" || Symbol.iterator in labels || Object.values(labels).some((v) => typeof v !== "string")) {
     throw new TypeError(`${name}: labels must be a plain object whose values are strings`);

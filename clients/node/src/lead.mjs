@@ -3,10 +3,11 @@
 import { acquire } from "./acquire.mjs";
 import { splitArguments } from "./arguments.mjs";
 import { runWhileHeld } from "./claim.mjs";
+import { jitter, now } from "./clock.mjs";
 import { ConchError, Lost, NotGranted, hasCode, messageOf } from "./errors.mjs";
 import { ClaimOptions } from "./options.mjs";
 import { reportingOutcome } from "./term-reason.mjs";
-import { jitter, linkSignals, now, pause } from "./timing.mjs";
+import { linkSignals, pause } from "./timing.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
 /** @import { Core } from "./core.mjs" */
@@ -33,8 +34,7 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      await hold.endReport;
-      if (hold.isOver()) return { error: hold.signal.reason, wasLost: true }; // an error of work is then only a consequence
+      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is then only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {

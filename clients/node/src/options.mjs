@@ -4,11 +4,10 @@ import { checkString, readOptions } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
 import { ConchError, invalid } from "./errors.mjs";
 import { checkLabels } from "./labels.mjs";
-import { pathOf } from "./wire.mjs";
 
 /** @import { ElectOptions, LockOptions } from "./types.mjs" */
 
-export const defaultTtlMs = 10_000;
+const defaultTtlMs = 10_000;
 const minTtlMs = 500; // as the cluster allows
 const maxTtlMs = 86_400_000;
 const defaultLockDelayMs = 5_500; // a holder that has lost its lock gets 5 s to stop
@@ -58,6 +57,8 @@ export class ClaimOptions {
     const extendsSession = options.lockDelayMs === undefined && !this.fields.lockDelayMs && ttlMs >= minTtlMs && ttlMs <= maxTtlMs;
     /** The TTL that the cluster counts. */
     this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
+    /** Without a response, a claim in OpenSession cannot be cancelled. So it must not block others for long, or depose a leader. */
+    this.opensWithClaim = ttlMs <= defaultTtlMs && !this.fields.atLeastMs && !this.fields.preempt;
     /** The locks that the caller holds while it waits. */
     this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
   }
@@ -78,7 +79,6 @@ function claimFields(kind, name, options) {
   checkLabels(name, labels);
   checkWholeNumbers(name, { permits, capacity, priority });
   const names = [name, ...or, ...and];
-  for (const each of names) pathOf(kind, each); // which checks the name
   const common = { labels: { ...labels }, ...durationFields(name, { lockDelayMs, atLeastMs, atMostMs, tenureMs, agingMs }) };
 
   if (kind === "elections") {
@@ -96,10 +96,11 @@ function claimFields(kind, name, options) {
 }
 
 /** @param {string} name @param {Record<string, number | undefined>} numbers By option. */
-function checkWholeNumbers(name, numbers) {
+export function checkWholeNumbers(name, numbers) {
   for (const [option, count = 0] of Object.entries(numbers)) {
-    if (Number.isInteger(count)) continue;
-    throw invalid(name, `${option} must be a whole number, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
+    if (Number.isInteger(count) && Math.abs(count) < 2 ** 32) continue;
+    const wanted = Number.isInteger(count) ? "less than 2^32" : "a whole number";
+    throw invalid(name, `${option} must be ${wanted}, got ${typeof count === "number" ? count : JSON.stringify(count)}`);
   }
 }
 

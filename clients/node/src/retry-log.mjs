@@ -1,7 +1,7 @@
 // Reports the errors that a call retries, which its caller never sees.
 
+import { now } from "./clock.mjs";
 import { messageOf } from "./errors.mjs";
-import { now } from "./timing.mjs";
 
 const warningIntervalMs = 30_000; // after which the same cause is reported again
 

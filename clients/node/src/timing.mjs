@@ -1,69 +1,7 @@
-// The clock, pauses, and cancellation.
+// Pauses and cancellation.
 
-import { uptime } from "node:os";
-import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import { MessageChannel } from "node:worker_threads";
-
-export const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
-export const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
-
-const fineUptimeStepMs = 10;
-const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
-const maxReadingAgeMs = 100;
-const wallClockNoiseMs = 2;
-
-/** Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between. */
-function readClocks() {
-  const beforeMs = performance.now();
-  const uptimeMs = uptime() * 1000;
-  const wallMs = Date.now();
-  return { beforeMs, uptimeMs, wallMs, afterMs: performance.now() };
-}
-
-/**
- * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
- * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
- */
-export class SuspendAwareClock {
-  #last = readClocks();
-  #baseline = this.#last; // the first reading after the last suspension
-  #offsetMs = this.#last.uptimeMs - this.#last.afterMs;
-  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
-
-  now() {
-    const monotonicMs = performance.now();
-    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
-    const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks());
-    return monotonicMs + this.#offsetMs;
-  }
-
-  /** @param {ReturnType<typeof readClocks>} reading */
-  #countSuspension(reading) {
-    const baseline = this.#baseline;
-    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
-    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
-    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
-    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
-    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
-    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
-    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
-    this.#last = reading;
-    if (minMs <= 0 && !mayBeHidden) return;
-    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
-    this.#baseline = reading;
-  }
-}
-
-const clock = process.platform === "linux" ? new SuspendAwareClock() : performance;
-
-/** Returns milliseconds on a clock that goes on while the machine is suspended. */
-export const now = () => clock.now();
-
-/** Returns a random time between half of the given time and all of it. @param {number} ms */
-export const jitter = (ms) => (ms * (1 + Math.random())) / 2;
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
@@ -114,20 +52,6 @@ export async function pause(ms, signal, background) {
     signal.throwIfAborted();
   } finally {
     unsubscribe();
-  }
-}
-
-/**
- * Keeps the process alive until a promise settles. Background requests do not, so Node would otherwise exit while work only
- * waits for the loss of its lock.
- * @template T @param {T} promise
- */
-export async function keepingProcessAlive(promise) {
-  const timer = setInterval(() => {}, maxTimerMs);
-  try {
-    return await promise;
-  } finally {
-    clearInterval(timer);
   }
 }
 

@@ -1,80 +1,26 @@
-// The JSON form of the wire protocol: paths, responses and values.
+// Converts the errors and values of the wire protocol for callers.
 
-import { ConchError, hasCode, invalid } from "./errors.mjs";
+import { ConchError, invalid } from "./errors.mjs";
 
-/** @import { Endpoint } from "./endpoint.mjs" */
+const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Returns the path that shows a key, a lock or an election. @param {string} kind @param {string} name */
-export function pathOf(kind, name) {
-  try {
-    return `/${kind}/${encodeURIComponent(name).replaceAll(".", "%2E")}`;
-  } catch {
-    throw new ConchError("INVALID_ARGUMENT", `${JSON.stringify(name)} is not text in UTF-8`); // it has half of a surrogate pair
-  }
-}
-
-/** @type {Record<string, string | undefined>} */
-const services = { ResizeSemaphore: "Locks", PlanRun: "Jobs" }; // by method
-
-/** @param {string} method */
-export const rpcPath = (method) => `/text/conch.v1.${services[method] ?? "Conch"}/${method}`;
-
-/** Reports whether a second copy of a request is harmless. Other writes have a sequence number or a nonce. @param {string} method */
-export const isRepeatable = (method) => method !== "ResizeSemaphore";
-
-/** @param {Endpoint} endpoint @param {string} feature @param {Record<string, any>} details */
-function unsupported(endpoint, feature, details) {
-  const problem = `${endpoint.text} runs a version that does not support "${feature}" in requests`;
-  return new ConchError("NOT_ENABLED", `${problem}: upgrade all nodes`, details);
-}
-
-/**
- * Returns the message of a node, which may be an error message. It throws if the response has none.
- * @param {Endpoint} endpoint @param {{ status: number, text: string }} response
- * @returns {Record<string, any>}
- */
-export function parseResponse(endpoint, { status, text }) {
-  let message;
-  try {
-    message = JSON.parse(text);
-  } catch {
-    // A proxy that speaks HTTP/1.0 takes a node's failure for the end of the body. Other invalid JSON is reported below.
-    const start = text.trimStart().slice(0, 1);
-    const cutShort = start === "{" || (status === 200 && !start);
-    if (cutShort) throw new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} ended its response early`);
-  }
-  const fromGateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
-  if (!message || typeof message !== "object" || (fromGateway && !("definite" in message))) {
-    const code = fromGateway ? "UNKNOWN_OUTCOME" : "INTERNAL";
-    throw new ConchError(code, `${endpoint.text} answered ${status} ${JSON.stringify(text.slice(0, 200))}, which is not of Conch`);
-  }
-  return message;
-}
-
-/** Converts the error message of a node. @param {Endpoint} endpoint @param {Record<string, any>} message @param {string} text */
-export function responseError(endpoint, message, text) {
-  const [, unknown] = /^(?:unknown rpc:|the body of .* unknown field) "(?:.*\/)?([^"]*)"/.exec(message.message) ?? [];
-  if (unknown) return unsupported(endpoint, unknown, message);
-  return new ConchError(String(message.code ?? "INTERNAL"), message.message ?? text, message);
-}
-
-/** Converts the error HELD from its form within a response to the form of an HTTP error. @param {Record<string, any>} error */
-export function heldDetails(error) {
-  const { code, message, definite, sinceUnixMs, holderLabels, stopping } = error;
+/** Returns the details of an error, in the form that the HTTP API documents. @param {Record<string, any>} failure */
+export function detailsOf(failure) {
+  const { code, message, definite = false, holder, token, sinceUnixMs, position, revision, endpoints, stopping } = failure;
+  const since = sinceUnixMs && new Date(sinceUnixMs).toISOString();
+  const renamed = { holder_labels: failure.holderLabels, retry_after_ms: failure.retryAfterMs, leader_endpoint: failure.leaderEndpoint };
+  const optional = Object.entries({ holder, token, since, position, revision, endpoints, ...renamed }).filter(([, value]) => value);
   /** @type {Record<string, any>} */
-  const details = { code, message, definite };
-  for (const field of ["holder", "token", "position", "revision"]) {
-    if (field in error) details[field] = Number(error[field]);
-  }
-  if (sinceUnixMs) details.since = new Date(Number(sinceUnixMs)).toISOString();
-  if (holderLabels) details.holder_labels = holderLabels;
+  const details = { code, message, definite, ...Object.fromEntries(optional) };
   if (stopping) {
-    const { session = 0, token = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
-    const times = { remaining_ms: Number(remainingMs), last_heard_ms: Number(lastHeardMs) };
-    details.stopping = { session: Number(session), token: Number(token), ...(labels && { labels }), ...times };
+    const { session = 0, labels, remainingMs = 0, lastHeardMs = 0 } = stopping;
+    details.stopping = { session, token: stopping.token ?? 0, labels, remaining_ms: remainingMs, last_heard_ms: lastHeardMs };
   }
-  return details;
+  return JSON.parse(JSON.stringify(details)); // under Jest, the objects of a message belong to another realm
 }
+
+/** Returns the error for a failure that the engine reports. @param {Record<string, any>} failure */
+export const toError = (failure) => new ConchError(failure.code, failure.message, detailsOf(failure));
 
 /**
  * Returns the message of the error HELD or WAIT_TIMED_OUT, with the holder, and with a former holder that is still stopping.
@@ -91,20 +37,14 @@ export function describeRejection({ message, holder, token, holder_labels: label
   return `${text}; ${who} is stopping, and keeps its place until it confirms its stop, or for ${times}`;
 }
 
-/** Turns NOT_FOUND into the response for a missing key or election, which has only the revision. @param {any} error */
-export function allowNotFound(error) {
-  if (!hasCode(error, "NOT_FOUND")) throw error;
-  return error.details;
+/** Returns the value of a key or a leader. @param {string} name @param {Uint8Array} [value] */
+export function textOf(name, value) {
+  try {
+    return strictDecoder.decode(value);
+  } catch {
+    throw invalid(name, "its value is not text");
+  }
 }
 
-/** Returns the value of a key or a leader. @param {string} name @param {{ value?: string, valueBase64?: string } | undefined} found */
-export function textOf(name, found) {
-  if (found?.valueBase64) throw invalid(name, "its value is not text");
-  return found && (found.value ?? "");
-}
-
-/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: string, valueBase64?: string }} message */
-export const lossyValue = ({ value, valueBase64 = "" }) => value ?? Buffer.from(valueBase64, "base64").toString();
-
-/** Returns the condition of a transaction that a lock is held. @param {{ name: string, token: number }} hold */
-export const heldCompare = ({ name, token }) => ({ target: "HELD_LOCK", key: name, number: token });
+/** Returns the value of a holder or candidate, with invalid UTF-8 replaced. @param {{ value?: Uint8Array }} message */
+export const lossyValue = ({ value }) => (value ? Buffer.from(value).toString() : "");

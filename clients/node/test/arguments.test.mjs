@@ -1,13 +1,13 @@
 import assert from "node:assert";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { Client } from "../src/index.mjs";
-import { granted, startFakeNode } from "./helpers.mjs";
+import { Client } from "../conch.mjs";
+import { noLeader, startFakeNode } from "./fake-node.mjs";
 
 const work = async () => "done";
 
 test("lock, elect and lead reject misplaced arguments before they send a request", async (t) => {
-  const node = await startFakeNode(t, () => granted);
+  const node = await startFakeNode(t);
   const client = new Client(node.endpoint);
   const wrong = [
     [[work, { waitMs: 0 }], /must be the last argument/],
@@ -38,7 +38,7 @@ test("lock, elect and lead reject misplaced arguments before they send a request
     for (const [rest, message] of wrong) await assert.rejects(client[method]("name", ...rest), { name: "TypeError", message });
   }
   await assert.rejects(client.lead("name", {}), { name: "TypeError", message: /needs the function/ });
-  assert.equal(node.connections, 0);
+  assert.equal(node.streams.length, 0);
 
   const fromOtherRealm = runInNewContext("({ waitMs: 0 })");
   for (const rest of [[], [{}], [undefined], [null], [{ waitMs: null, signal: undefined }], [fromOtherRealm]]) {
@@ -47,7 +47,7 @@ test("lock, elect and lead reject misplaced arguments before they send a request
 });
 
 test("the other methods reject wrong arguments", async (t) => {
-  const node = await startFakeNode(t, () => ({ ...granted, succeeded: true }));
+  const node = await startFakeNode(t);
   const client = new Client(node.endpoint);
   await client.lock("name", async (lock) => {
     await lock.put("key", "value", { temporary: true });
@@ -64,12 +64,26 @@ test("the other methods reject wrong arguments", async (t) => {
 });
 
 test("a client takes its endpoints as a string or a list", async (t) => {
-  const broken = await startFakeNode(t, () => ({ code: "NO_LEADER", message: "no leader" }));
-  const node = await startFakeNode(t, () => ({ kvs: [{ value: "value" }] }));
+  const broken = await startFakeNode(t, { whoAmI: () => noLeader, range: () => noLeader });
+  const node = await startFakeNode(t);
   assert.equal(await new Client([broken.endpoint, `http://${node.endpoint}/`]).get("key"), "value");
   assert.equal(await new Client(`${broken.endpoint}, ${node.endpoint}`).get("key"), "value");
   assert.throws(() => new Client([]), /list of endpoints is empty/);
   assert.throws(() => new Client([7654]), /list of strings/);
   assert.throws(() => new Client({ endpoints: node.endpoint }), /followed by the options/);
   assert.throws(() => new Client(node.endpoint, { insecure: "false" }), /insecure must be of the type boolean/);
+});
+
+test("a value that cannot be sent is rejected, and costs neither the lock nor the connection", async (t) => {
+  const node = await startFakeNode(t);
+  const client = new Client(node.endpoint);
+  await client.lock("name", { ttlMs: 600_000 }, async (lock) => {
+    await assert.rejects(lock.put("key", "x".repeat(4 << 20)), { code: "INVALID_ARGUMENT", message: /at most 4 MiB/ });
+    await assert.rejects(lock.put("key", "\ud800"), { code: "INVALID_ARGUMENT", message: /not text in UTF-8/ });
+    for (const capacity of [-1, 1.5, 2 ** 32 + 1, () => 2]) {
+      await assert.rejects(client.resize("name", capacity), { code: "INVALID_ARGUMENT" });
+    }
+    await lock.put("key", "small");
+  });
+  assert.deepEqual([node.sent("txn").length, node.sent("resizeSemaphore").length], [1, 0]);
 });

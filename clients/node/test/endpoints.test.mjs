@@ -1,67 +1,73 @@
 // Which endpoint the client uses.
 
+import { skip } from "./virtual-clock.mjs";
 import assert from "node:assert";
 import dns from "node:dns";
 import { syncBuiltinESMExports } from "node:module";
-import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { lookupFor } from "../src/addresses.mjs";
-import { Endpoint } from "../src/endpoint.mjs";
-import { Client } from "../src/index.mjs";
-import { startFakeNode, times, until } from "./helpers.mjs";
-
-let skippedMs = 0;
-const realNow = performance.now.bind(performance);
-Object.defineProperty(performance, "now", { value: () => realNow() + skippedMs }); // Node.js 18 does not allow an assignment.
+import { Client } from "../conch.mjs";
+import { noLeader, startFakeNode } from "./fake-node.mjs";
+import { times, until } from "./helpers.mjs";
 
 /** Starts nodes whose value of any key is their index. A node fails while it is in down. */
-async function startSites(t, count) {
+async function startSites(t, count, options) {
   const down = new Set();
-  const probes = [];
-  const nodes = await times(count, (i) =>
-    startFakeNode(t, (method) => {
-      if (method === "WhoAmI") probes.push(i);
-      return down.has(i) ? { code: "NO_LEADER", message: "no leader" } : { kvs: [{ value: String(i) }] };
-    }),
-  );
-  const client = new Client(nodes.map((node) => node.endpoint));
-  return { down, probes, used: async () => Number(await client.get("key")) };
+  const unlessDown = (i, response) => () => (down.has(i) ? noLeader : response);
+  const handlers = (i) => ({ whoAmI: unlessDown(i, {}), range: unlessDown(i, { kvs: [{ value: String(i) }] }) });
+  const nodes = await times(count, (i) => startFakeNode(t, handlers(i)));
+  const client = new Client(nodes.map((node) => node.endpoint), options);
+  t.after(() => client.close());
+  return { down, nodes, used: async () => Number(await client.get("key")) };
 }
 
 test("the client returns to its first endpoint 30 s after a failure", async (t) => {
-  const { down, probes, used } = await startSites(t, 2);
+  const { down, used } = await startSites(t, 2);
   down.add(0);
   assert.equal(await used(), 1);
   down.clear();
-  skippedMs += 20_000;
-  assert.deepEqual([await used(), await used()], [1, 1]);
-  assert.deepEqual(probes, []);
-  skippedMs += 10_000;
+  skip(20_000);
+  assert.deepEqual([await used(), await used(), await used()], [1, 1, 1]);
+  skip(16_000);
   await until(async () => (await used()) === 0);
-  assert.deepEqual(probes, [0]);
 });
 
-test("a first endpoint that is still down is probed every 30 s, and the second one is used", async (t) => {
-  const { down, probes, used } = await startSites(t, 3);
+test("the second endpoint is used while the first one is still down", async (t) => {
+  const { down, used } = await startSites(t, 3);
   down.add(0).add(1);
   assert.equal(await used(), 2);
+  const usedSoon = async (node) => {
+    skip(10_000);
+    return (await times(5, used)).includes(node);
+  };
   down.delete(1);
-  skippedMs += 30_000;
-  await until(async () => (await used()) === 1);
-  assert.deepEqual(await times(20, used), Array(20).fill(1));
-  assert.deepEqual(probes, [0, 1]);
+  await until(() => usedSoon(1));
   down.clear();
-  skippedMs += 30_000;
-  await until(async () => (await used()) === 0);
+  await until(() => usedSoon(0));
 });
 
-test("requests share one lookup of a name, so that a lookup that hangs leaves threads for other names", async (t) => {
-  const pending = [];
-  t.mock.method(dns, "lookup", (host, options, done) => pending.push(done));
+test("the logger is told of a change of the node, and cannot disturb the client", async (t) => {
+  const warn = t.mock.fn(assert.fail);
+  const { down, nodes, used } = await startSites(t, 2, { logger: { info: assert.fail, warn } });
+  down.add(1);
+  await used();
+  down.add(0).delete(1);
+  await used();
+  const message = `conch: switched from node ${nodes[0].endpoint} to ${nodes[1].endpoint}: no leader (NO_LEADER)`;
+  assert.equal(warn.mock.calls[0].arguments[0], message);
+});
+
+test("the client follows its cell to other nodes", async (t) => {
+  const host = await startFakeNode(t);
+  const elsewhere = () => ({ code: "CELL_ELSEWHERE", message: "the cell runs elsewhere", endpoints: [host.endpoint] });
+  const other = await startFakeNode(t, { hello: elsewhere, range: elsewhere });
+  assert.equal(await new Client(other.endpoint, { cell: "team" }).get("key"), "value");
+  assert.equal(host.sent("hello")[0].cell, "team");
+});
+
+test("a lookup that hangs is not repeated, and does not keep calls from the other endpoints", async (t) => {
+  const { endpoint } = await startFakeNode(t);
+  const { mock } = t.mock.method(dns, "lookup", () => {});
   syncBuiltinESMExports();
-  const lookUp = lookupFor(new Endpoint("slow.conch.test:7654"));
-  const results = times(10, () => new Promise((resolve) => lookUp("slow.conch.test", {}, (_, address) => resolve(address))));
-  assert.equal(pending.length, 1);
-  pending[0](null, [{ address: "127.0.0.1", family: 4 }]);
-  assert.deepEqual(await results, Array(10).fill("127.0.0.1"));
+  assert.deepEqual(await times(2, (cell) => new Client(["slow.conch.test:1", endpoint], { cell }).get("key")), ["value", "value"]);
+  assert.equal(mock.callCount(), 1);
 });

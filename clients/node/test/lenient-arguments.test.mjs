@@ -2,33 +2,21 @@
 
 import assert from "node:assert";
 import { test } from "node:test";
-import { Client } from "../src/index.mjs";
-import { granted, startFakeNode } from "./helpers.mjs";
-
-/** Starts a node that grants everything. last has the last request of each method. */
-async function startRecordingNode(t) {
-  const last = {};
-  const { endpoint } = await startFakeNode(t, (method, body, response) => {
-    if (method.includes("after=")) return undefined;
-    if (method === "ShowSession") return { session: { locks: ["name"], elections: ["name"] } };
-    last[method] = { ...body, authorization: response.req.headers.authorization };
-    return { ...granted, succeeded: true, kvs: [{ value: "value" }], alive: body.sessions, results: [{ txn: { succeeded: true } }] };
-  });
-  return { endpoint, last };
-}
+import { Client } from "../conch.mjs";
+import { session, startFakeNode } from "./fake-node.mjs";
 
 test("options whose meaning is clear are converted", async (t) => {
-  const { endpoint, last } = await startRecordingNode(t);
+  const { endpoint, sent } = await startFakeNode(t);
   const client = new Client(endpoint);
   await client.lock("name", { ttlMs: "600000", waitMs: "0", shared: 1, signal: false }, (lock) => lock.put("k", "v", { temporary: "yes" }));
-  assert.deepEqual([last.OpenSession.ttlMs, last.Acquire.try, last.Acquire.items[0].mode], [605_500, true, "SHARED"]);
-  assert.equal(last.Txn.success[0].put.session, granted.session);
+  assert.deepEqual([sent("openSession")[0].ttlMs, sent("acquire")[0].try, sent("acquire")[0].items[0].mode], [605_500, true, "SHARED"]);
+  assert.equal(sent("txn")[0].success[0].put.session, session);
   await client.elect("name", { ttlMs: 600_000, value: new URL("http://primary/") }, () => {});
-  assert.equal(last.Campaign.value, "http://primary/");
+  assert.equal(Buffer.from(sent("campaign")[0].value).toString(), "http://primary/");
 });
 
 test("missing arguments may be passed on as undefined or null", async (t) => {
-  const { endpoint } = await startRecordingNode(t);
+  const { endpoint } = await startFakeNode(t);
   for (const rest of [[null], [false], [{ waitMs: "" }], [{ waitMs: false }], [{}, undefined], [undefined, undefined], [{}, null]]) {
     const lock = await new Client(endpoint).lock("name", ...rest);
     await lock.release();
@@ -36,7 +24,7 @@ test("missing arguments may be passed on as undefined or null", async (t) => {
 });
 
 test("an object that inherits its signal stands for the option signal", async (t) => {
-  const { endpoint } = await startRecordingNode(t);
+  const { endpoint } = await startFakeNode(t);
   const client = new Client(endpoint);
   const stop = new AbortController();
   const lock = await client.lock("name", { ttlMs: 600_000 });
@@ -50,18 +38,18 @@ test("an object that inherits its signal stands for the option signal", async (t
 });
 
 test("the access token may be a Buffer, and may be replaced in the options", async (t) => {
-  const { endpoint, last } = await startRecordingNode(t);
+  const { endpoint, sent } = await startFakeNode(t);
   const options = { token: Buffer.from("first"), tls: false, insecure: 1 };
   const client = new Client(endpoint, options);
   await client.get("key");
-  assert.equal(last.Range.authorization, "Bearer first");
+  assert.equal(sent("hello").at(-1).credential, "first");
   options.token = "second";
   await client.get("key");
-  assert.equal(last.Range.authorization, "Bearer second");
+  assert.equal(sent("hello").at(-1).credential, "second");
 });
 
 test("an unknown option is an error in every call", async (t) => {
-  const { endpoint } = await startRecordingNode(t);
+  const { endpoint } = await startFakeNode(t);
   const client = new Client(endpoint);
   assert.throws(() => new Client(endpoint, { endpoints: endpoint }), /no option endpoints/);
   assert.throws(() => new Client(endpoint, { logger: true }), /logger must have the methods/);
@@ -72,7 +60,7 @@ test("an unknown option is an error in every call", async (t) => {
 });
 
 test("lock, elect and watch may be the callback of map", async (t) => {
-  const { endpoint } = await startRecordingNode(t);
+  const { endpoint } = await startFakeNode(t);
   const client = new Client(endpoint);
   for (const take of [client.lock, client.elect]) {
     const claims = await Promise.all(["a", "b"].map(take));

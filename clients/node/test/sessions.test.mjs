@@ -1,52 +1,92 @@
 import assert from "node:assert";
 import { test } from "node:test";
-import { Client } from "../src/index.mjs";
-import { granted, startFakeNode, times, until } from "./helpers.mjs";
+import { Client } from "../conch.mjs";
+import { grant, session, startFakeNode, token } from "./fake-node.mjs";
+import { until } from "./helpers.mjs";
 
-test("a node that rejects a probe as overloaded is neither left nor asked again at once", async (t) => {
-  const probes = [];
-  const nodes = await times(2, (node) =>
-    startFakeNode(t, (method) => {
-      if (method.startsWith("/")) return undefined;
-      if (method !== "ShowSession") return granted;
-      probes.push({ node, at: performance.now() });
-      return { code: "OVERLOADED", message: "rate limit" };
-    }),
-  );
-  await new Client(nodes.map((node) => node.endpoint).join()).lock("probed", { ttlMs: 600_000 }, () => until(() => probes.length >= 2));
-  assert(probes[0].node === probes[1].node && probes[1].at - probes[0].at > 2_000, JSON.stringify(probes));
-});
+const ttlMs = 600_000;
 
 test("a session that is closing in the background does not fill the quota", async (t) => {
-  let sessions = 0;
+  let isFull = false;
   let rejections = 0;
-  const node = await startFakeNode(t, async (method) => {
-    if (method.startsWith("/")) return undefined;
-    if (method === "ShowSession") return { session: { locks: ["quota"] } };
-    if (method === "CloseSession") {
+  const node = await startFakeNode(t, {
+    openSession() {
+      if (isFull) rejections++;
+      if (isFull) return { code: "LIMIT_REACHED", message: "1 of 1 sessions are in use", definite: true };
+      isFull = true;
+      return { session };
+    },
+    async closeSession() {
       await until(() => rejections);
-      sessions = 0;
-    }
-    if (method === "OpenSession" && sessions) {
-      rejections++;
-      return { code: "LIMIT_REACHED", message: "1 of 1 sessions are in use" };
-    }
-    if (method === "OpenSession") sessions++;
-    return granted;
+      isFull = false;
+      return {};
+    },
   });
   const client = new Client(node.endpoint);
-  await client.lock("quota", { lockDelayMs: 600_000, ttlMs: 600_000 }, () => {});
-  await client.lock("quota", { ttlMs: 600_000 }, () => assert.rejects(client.lock("quota"), { code: "LIMIT_REACHED" }));
+  await client.lock("quota", { lockDelayMs: 600_000, ttlMs }, () => {});
+  await client.lock("quota", { ttlMs }, () => assert.rejects(client.lock("quota"), { code: "LIMIT_REACHED" }));
 });
 
-test("the logger is told of a change of the node, and cannot disturb the client", async (t) => {
-  let failing = false;
-  const first = await startFakeNode(t, () => (failing ? { code: "NO_LEADER", message: "no leader" } : {}));
-  const second = await startFakeNode(t, () => ({}));
-  const warn = t.mock.fn(assert.fail);
-  const client = new Client([first.endpoint, second.endpoint], { logger: { info: assert.fail, warn } });
-  await client.get("key");
-  failing = true;
-  await client.get("key");
-  assert.equal(warn.mock.calls[0].arguments[0], `conch: switched from node ${first.endpoint} to ${second.endpoint}: no leader (NO_LEADER)`);
+test("the default lock delay extends the session, and only other delays are part of the claim", async (t) => {
+  const node = await startFakeNode(t);
+  for (const [options, want] of [
+    [{}, [15_500, undefined]],
+    [{ lockDelayMs: 0 }, [10_000, undefined]],
+    [{ lockDelayMs: 2_000 }, [10_000, 2_000]],
+    [{ atMostMs: 60_000 }, [10_000, 5_500]],
+    [{ atMostMs: 60_000, lockDelayMs: 0 }, [10_000, undefined]],
+  ]) {
+    await new Client(node.endpoint).lock("job", options, () => {});
+    const opened = node.sent("openSession").at(-1);
+    assert.deepEqual([opened.ttlMs, opened.acquire.lockDelayMs], want);
+  }
+});
+
+test("a grant that ignores an option is withdrawn", async (t) => {
+  for (const options of [{ or: ["other"] }, { atLeastMs: 1_000 }, { atMostMs: 600_000 }]) {
+    const node = await startFakeNode(t);
+    const client = new Client(node.endpoint);
+    await client.lock("job", { ttlMs, ...options }, () => {});
+    node.handlers.acquire = ({ items }) => ({ token, names: items.map(({ name }) => name) });
+    const message = new RegExp(`does not support the option "${Object.keys(options)}"`);
+    await assert.rejects(client.lock("job", { ttlMs, ...options }, assert.fail), { code: "NOT_ENABLED", message });
+    assert.equal(node.sent("cancelClaim").length, 1);
+  }
+});
+
+test("NOT_ENABLED is retried only while the cluster starts", async (t) => {
+  const notEnabled = { code: "NOT_ENABLED", message: "not yet", definite: true };
+  const responses = [{ ...notEnabled, retryAfterMs: 1 }, grant(), notEnabled];
+  const client = new Client((await startFakeNode(t, { acquire: () => responses.shift() })).endpoint);
+  await client.lock("job", { ttlMs }, () => {});
+  await assert.rejects(client.lock("job", { ttlMs }), { code: "NOT_ENABLED" });
+});
+
+test("writes go one by one, and a repeated write keeps its number", async (t) => {
+  const responses = [() => node.cut(), () => ({ code: "UNKNOWN_OUTCOME", message: "the leader is gone" })];
+  const node = await startFakeNode(t, { txn: () => (responses.shift() ?? node.defaults.txn)() });
+  await new Client(node.endpoint).lock("job", { ttlMs }, (lock) => Promise.all([lock.put("a", "1"), lock.put("b", "2")]));
+  assert.deepEqual(node.sent("txn").map(({ sequence, acked }) => `${sequence} ${acked}`), ["2 1", "2 1", "2 1", "3 2"]);
+});
+
+test("a session is attached after a repeated OpenSession", async (t) => {
+  const node = await startFakeNode(t);
+  node.handlers.openSession = () => {
+    node.handlers = node.defaults;
+    node.cut();
+  };
+  await new Client(node.endpoint).lock("job", () => {});
+  const operations = node.sent("openSession", "attachSession").map(({ operation }) => operation);
+  assert.deepEqual(operations.slice(0, 3), ["openSession", "openSession", "attachSession"]);
+});
+
+test("a request that has never had a connection is not withdrawn", async (t) => {
+  const node = await startFakeNode(t);
+  const client = new Client(node.endpoint);
+  const stop = new AbortController();
+  const waiting = client.lock("job", { signal: stop.signal });
+  stop.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  await client.close();
+  assert.deepEqual(node.sent("openSession"), []);
 });

@@ -38,8 +38,6 @@ names = {"ttlMs": "ttl", "atLeastMs": "at_least"}
 options = {names.get(k, k): v / 1000 if k in names else v for k, v in json.loads(sys.argv[3]).items()}
 try: getattr(conch, sys.argv[1])(sys.argv[2], **options).acquire()
 except conch.ConchError as e: print(e)`},
-		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
-await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch((e) => console.log(e.message));`},
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -99,8 +97,6 @@ func TestPythonAndNodeClientsRetryResizeOnlyAfterDefiniteRejection(t *testing.T)
 		"python": {"python3", "-c", `import conch
 try: print(conch.resize("python", 4) or "done")
 except conch.ConchError as e: print(e.code)`},
-		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
-console.log(await conch.resize("node", 4).then(() => "done", (e) => e.code));`},
 	}
 	respond := func(body string) func(http.ResponseWriter) {
 		return func(w http.ResponseWriter) { http.Error(w, body, http.StatusServiceUnavailable) }

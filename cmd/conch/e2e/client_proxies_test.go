@@ -34,7 +34,10 @@ var httpProxies = []struct {
 http {
   access_log off;
   client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
-  server { listen %s; location / { proxy_pass http://conch; proxy_set_header Host $http_host; } }
+  server { listen %s; location / {
+    proxy_pass http://conch; proxy_set_header Host $http_host;
+    proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
+  } }
   upstream conch { %s }
 }
 `,

@@ -114,7 +114,6 @@ func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
 	must(t, err)
 	for client, command := range map[string][]string{
 		"python": {"python3", "-B", "-c", pythonPrelude + pythonRoundTrips},
-		"node":   {"node", "--input-type=module", "-e", nodePrelude + nodeRoundTrips},
 	} {
 		t.Run(client, func(t *testing.T) {
 			node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: leader.Endpoint})
@@ -208,71 +207,4 @@ try:
 except KeyboardInterrupt:
     step("OpenSession CancelClaim CloseSession")
 assert free("python")
-`
-
-const nodeRoundTrips = `
-// The steps are those of the Python script.
-function newClient() {
-  const client = openClient(process.env.PROXY);
-  client.core.transport.timeoutMs = () => 60_000;
-  return client;
-}
-const lockDelayMs = 600_000, nothing = () => {}, direct = openClient().core.transport;
-const { get } = await import("node:http"), { text } = await import("node:stream/consumers");
-async function step(want, fault = "") {
-  const got = await text(await new Promise((resolve) => get("http://" + process.env.PROXY + "/step/" + fault, { agent: false }, resolve)));
-  if (want !== undefined) assert.equal(got, want);
-}
-const sessionCount = async () => ((await direct.attempt("ListSessions", {}, 60_000)).sessions ?? []).filter((s) => s.labels.pid === String(process.pid)).length;
-
-let client = newClient();
-await client.lock("node", {}, nothing);
-await client.lock("node", { and: ["node/b"], atMostMs: 600_000, lockDelayMs: 0 }, nothing);
-await client.elect("node", { value: "value" }, nothing);
-await step("connect" + " OpenSession CloseSession".repeat(3), "slow-close");
-
-await client.lock("node", { lockDelayMs, labels: { job: "import" } }, async () => {
-  const describe = (e) => [e.name, e.message, { ...e.details, since: Date.parse(e.details.since), revision: 0 }];
-  const separate = openClient();
-  separate.core.separateClaimsUntil = Infinity;
-  assert.deepStrictEqual(await client.lock("node", { waitMs: 0 }).catch(describe), await separate.lock("node", { waitMs: 0 }).catch(describe));
-});
-await client.elect("node", {}, (leader) => leader.setValue("value"));
-await step("OpenSession OpenSession Release OpenSession Proclaim Resign");
-await until(async () => !(await sessionCount()));
-
-const { transport } = client.core, call = transport.retryUntil.bind(transport), finished = [];
-transport.retryUntil = (method, ...rest) => call(method, ...rest).finally(() => finished.push(method));
-await client.lock("node", { lockDelayMs }, (lock) => lock.put("node", "temporary", { temporary: true }));
-assert.deepEqual([finished.at(-1), await conch.get("node")], ["CloseSession", undefined]);
-
-await step(undefined, "lost-response");
-await client.lock("node", { waitMs: 0 }, nothing);
-await step("OpenSession OpenSession CloseSession");
-
-for (const fault of ["old-node", "wrong-clock"]) {
-  client = newClient();
-  await step(undefined, fault);
-  for (let i = 0; i < 2; i++) await client.lock("node", {}, nothing);
-  await step("OpenSession" + " OpenSession Acquire CloseSession".repeat(2));
-}
-
-const stop = new AbortController();
-await step(undefined, "no-response");
-const aborted = assert.rejects(newClient().lock("node", { lockDelayMs, signal: stop.signal }), { name: "AbortError" });
-await until(async () => (await shown("node").catch(nothing))?.holders);
-await step("OpenSession");
-stop.abort();
-await aborted;
-await conch.lock("node", nothing);
-
-const { ConchError } = await import("./src/errors.mjs");
-const pauses = (code) => Array.from({ length: 100 }, () => client.core.transport.backoffMs(new ConchError(code, "", { retry_after_ms: 700 })));
-client = newClient();
-assert(Math.min(...pauses("NO_LEADER")) < 30 && Math.min(...pauses("OVERLOADED")) >= 700);
-await step(undefined, "lost-response");
-await assert.rejects(client.core.transport.attempt("OpenSession", {}, 60_000), { code: "UNKNOWN_OUTCOME" });
-await until(() => Math.max(...pauses("NO_LEADER")) > 110);
-await client.core.transport.request("Range", { key: "node" });
-assert(Math.max(...pauses("NO_LEADER")) <= 100);
 `

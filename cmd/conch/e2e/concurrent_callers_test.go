@@ -52,7 +52,7 @@ const nodePrelude = `
 import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as conch from "./conch.mjs";
-import { cli, openClient, shown, times, until } from "./test/helpers.mjs";
+import { cli, shown, times, until } from "./test/helpers.mjs";
 `
 
 // runPython runs a script with the Python client of the repository.

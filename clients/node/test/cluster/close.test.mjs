@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { once } from "node:events";
 import { test } from "node:test";
-import * as conch from "../../src/index.mjs";
+import * as conch from "../../conch.mjs";
 import { cli, shown, until } from "../helpers.mjs";
 
 const isFree = (name) => conch.lock(name, { waitMs: 0 }, () => true).catch(() => false);

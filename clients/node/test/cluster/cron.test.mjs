@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { hostname } from "node:os";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import * as conch from "../../src/index.mjs";
+import * as conch from "../../conch.mjs";
 import { captureWarnings, cli, times, until } from "../helpers.mjs";
 
 // The next due time is always half a year away, so that no period ends during a test.

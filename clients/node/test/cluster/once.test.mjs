@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { hostname } from "node:os";
 import { test } from "node:test";
-import * as conch from "../../src/index.mjs";
+import * as conch from "../../conch.mjs";
 import { captureWarnings, cli, shown, times, until } from "../helpers.mjs";
 
 const everyMs = 366 * 86_400_000;

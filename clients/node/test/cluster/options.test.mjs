@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 import { test } from "node:test";
-import * as conch from "../../src/index.mjs";
+import * as conch from "../../conch.mjs";
 import { captureWarnings, shown, until } from "../helpers.mjs";
 
 test("invalid options and names are rejected", async () => {

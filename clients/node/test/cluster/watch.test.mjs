@@ -1,6 +1,6 @@
 import assert from "node:assert";
 import { test } from "node:test";
-import * as conch from "../../src/index.mjs";
+import * as conch from "../../conch.mjs";
 
 const next = async (watch) => (await watch.next()).value;
 

@@ -1,16 +1,13 @@
 import assert from "node:assert";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
-import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { SuspendAwareClock } from "../src/timing.mjs";
+import { SuspendAwareClock } from "../src/clock.mjs";
 
 /** Returns a machine whose uptime has the given step, and a clock on that machine. measure returns how far the clock goes. */
 function simulate(t, stepMs, startMs) {
   const machine = { runningMs: startMs, suspendedMs: 0, wallShiftMs: 0, readDelayMs: 0, reads: 0 };
   const originals = [Date.now, os.uptime];
-  // Node.js 18 does not allow an assignment to this method.
-  Object.defineProperty(performance, "now", { value: () => machine.runningMs, configurable: true });
   Date.now = () => machine.runningMs + machine.suspendedMs + machine.wallShiftMs;
   os.uptime = () => {
     machine.reads++;
@@ -19,11 +16,10 @@ function simulate(t, stepMs, startMs) {
   };
   syncBuiltinESMExports();
   t.after(() => {
-    delete performance.now;
     [Date.now, os.uptime] = originals;
     syncBuiltinESMExports();
   });
-  const clock = new SuspendAwareClock();
+  const clock = new SuspendAwareClock(() => machine.runningMs);
   const measure = (changes) => {
     const before = clock.now();
     for (const [field, ms] of Object.entries(changes)) machine[field] += ms;

@@ -1,0 +1,119 @@
+// The entry of the engine. The generator embeds it as text, which runs in a worker thread, so that a blocked event loop loses no lock.
+
+import { now, suspensionErrorMs } from "../clock.mjs";
+import { Closing } from "./closing.mjs";
+import { Engine } from "./engine.mjs";
+import { Session, holdIsOver } from "./session.mjs";
+import { Subscription } from "./subscription.mjs";
+import { Call } from "./task.mjs";
+
+/** @import { Task } from "./task.mjs" */
+/** @import { Command, Event } from "./types.mjs" */
+
+/** The commands that start a task. @type {Record<string, new (engine: Engine, command: Command) => Task>} */
+const taskTypes = { call: Call, hold: Session, watch: Subscription };
+
+/** Restores the buffers in the settings for TLS. @param {string} _key @param {any} value */
+const reviveBuffer = (_key, value) => (value?.type === "Buffer" ? Buffer.from(value.data) : value);
+
+/** Receives the commands of all clients of a thread, and sends them events. Both travel in batches. */
+export class Host {
+  /** @type {Map<number, Task>} */
+  tasks = new Map();
+
+  #post;
+  /** @type {Map<string | object, Engine>} */
+  #engines = new Map(); // by their settings
+  /** @type {Event[]} */
+  #events = [];
+  #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
+
+  /** @param {(events: Event[]) => void} post @param {Record<string, string>} labels Of the process. */
+  constructor(post, labels) {
+    this.#post = post;
+    this.labels = labels;
+  }
+
+  /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
+  receive({ sentAt, commands }) {
+    this.#clockOffsetMs = Math.max(this.#clockOffsetMs, sentAt - now() + suspensionErrorMs());
+    for (const command of commands) this.#execute(command);
+  }
+
+  /** Converts a deadline to the callers' clock. The result is never late. @param {number} time */
+  toCallerTime(time) {
+    return time + this.#clockOffsetMs - suspensionErrorMs();
+  }
+
+  /** @param {Event} event */
+  emit(event) {
+    this.#events.push(event);
+  }
+
+  flush() {
+    if (this.#events.length) this.#post(this.#events.splice(0));
+  }
+
+  /** Forgets an idle engine. After the last one, the callers may end the thread. @param {Engine} engine */
+  retire(engine) {
+    for (const [settings, other] of this.#engines) if (other === engine) this.#engines.delete(settings);
+    if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
+  }
+
+  /** @param {string | object} settings As JSON, unless they contain functions. */
+  #engineFor(settings) {
+    const running = this.#engines.get(settings);
+    if (running) return running;
+    const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
+    this.#engines.set(settings, engine);
+    return engine;
+  }
+
+  /** @param {Command} command */
+  #execute(command) {
+    const { op, id } = command;
+    if (op in taskTypes) {
+      const engine = this.#engineFor(command.settings);
+      return engine.run(() => engine.add(new taskTypes[op](engine, command)));
+    }
+    if (op === "reconfigure") return this.#reconfigure(command);
+    if (op === "disconnect") return this.#disconnect(command);
+    const task = this.tasks.get(command.hold ?? id); // it may have ended while the command was on its way
+    if (op === "cancel") {
+      task?.engine.run(() => task.engine.remove(task));
+    } else if (task instanceof Session) {
+      task.engine.run(() => {
+        if (op === "write") task.write(id, command.operation, command.body);
+        else if (op === "stop") task.stop();
+        else task.close(command);
+      });
+    } else if (op === "write") {
+      this.#post([...this.#events.splice(0), { id, type: "failed", failure: holdIsOver, last: true }]);
+    }
+  }
+
+  /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
+  #reconfigure({ client, settings }) {
+    for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
+      const [from, to] = [task.engine, this.#engineFor(settings)];
+      if (from === to || !task.isRepeatable) continue;
+      from.run(() => from.remove(task));
+      to.run(() => {
+        task.moveTo(to);
+        to.add(task);
+      });
+    }
+  }
+
+  /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
+  #disconnect({ client, settings }) {
+    const engine = this.#engines.get(settings);
+    engine?.run(() => {
+      for (const task of engine.dispatcher.tasks) {
+        if (task.client === client && task instanceof Closing) task.fail();
+        else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
+      }
+      if (!engine.dispatcher.tasks.size) engine.router.disconnect();
+    });
+  }
+}

@@ -1,0 +1,421 @@
+// One request for a lock or a leadership, with a session of its own: open, attach, claim, and write. Closing follows it.
+
+import { randomUUID } from "node:crypto";
+import { clockErrorMs, now } from "../clock.mjs";
+import { retryableCodes } from "../errors.mjs";
+import { withDefaultLabels } from "../labels.mjs";
+import { Closing, claimSequence } from "./closing.mjs";
+import { Task, leaderlessTimeoutMs, silenceTimeoutMs } from "./task.mjs";
+
+/** @import { Engine } from "./engine.mjs" */
+/** @import { Link } from "./link.mjs" */
+/** @import { Command, Failure, Message, Request } from "./types.mjs" */
+
+const safeFraction = 0.9; // the part of the TTL in which the holder may rely on its session
+const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
+const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
+const renewalDelayMs = 20; // by which an early keep-alive waits for other sessions that need one
+
+/**
+ * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
+ * and its place through an outage. Once the session has ended for its caller, it gets no keep-alive.
+ */
+export class Session extends Task {
+  /** The cluster's ID of the session; 0 until it is known. */
+  sessionID = 0;
+  /** When the newest request was sent that the cluster has counted as a sign of life. */
+  renewedAt = -Infinity;
+  /** Until when the session is safe without another keep-alive. */
+  deadline = -Infinity;
+  /** The OpenSession without the claim. With its nonce, a repeated request opens one session. @type {Message} */
+  opening;
+  /** How many OpenSession requests a node may have received. */
+  opens = 0;
+  /** The cluster may have the claim. */
+  mayHaveClaim = false;
+  /** The number of the last request that changes something. */
+  sequence = claimSequence;
+  /** The names of the granted locks. @type {string[]} */
+  names = [];
+  token = 0;
+
+  #command;
+  #waitDeadline;
+  #opensWithClaim;
+  /** @type {Task[] | undefined} */
+  #awaitedCloses; // the empty sessions that may fill the quota; undefined if none was closing when the session was requested
+  /** @type {Link | undefined} */
+  #knownLink; // on which the nonce was last confirmed
+  /** @type {number | bigint} */
+  #life = 0; // of that link
+  #isAttached = false; // the current link has told the claim's state, and delivers its events
+  #isClaimed = false; // the cluster has accepted the claim
+  #claimSentAt = Infinity; // no later than the request that the grant's atMostMs counts from
+  #hasRepeatedClaim = false;
+  /** @type {Message | undefined} */
+  #grant;
+  #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #isHeld = false; // the caller has got the grant
+  #endedAt = Infinity;
+  #stalledMs = 0; // the engine's total at the last renewal
+  /** @type {{ id: number, operation: string, body: Message, isSent?: boolean, outcome?: Message }[]} */
+  #writes = []; // they go one by one
+  /** @type {Message | undefined} */
+  #close; // how the caller has given the claim up
+
+  /** @param {Engine} engine @param {Command} command */
+  constructor(engine, command) {
+    super(engine, command);
+    this.#command = command;
+    /** @type {"acquire" | "campaign"} */
+    this.operation = command.operation;
+    /** @type {string} */
+    this.name = command.name;
+    /** The TTL that the client counts. @type {number} */
+    this.ttlMs = command.ttlMs;
+    /** @type {Message} */
+    this.claim = command.claim;
+    this.#waitDeadline = this.beganAt + (command.waitMs ?? Infinity);
+    this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
+    const nonce = Buffer.from(randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
+    this.opening = { nonce, ttlMs: Math.round(command.sessionTtlMs), labels: engine.host.labels };
+  }
+
+  get #hasEnded() {
+    return this.#endedAt !== Infinity;
+  }
+
+  /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
+  isKnownTo(link) {
+    return link === this.#knownLink || (this.#life !== 0 && this.#life === link.life);
+  }
+
+  /** @returns {Request | undefined} */
+  nextRequest() {
+    const [write] = this.#writes;
+    if (this.#hasEnded && !write) return undefined;
+    if (!this.sessionID) return this.#openRequest();
+    const session = this.sessionID;
+    if (!this.#isAttached) return ["attachSession", { session, nonce: this.opening.nonce }];
+    if (!this.#isClaimed) return [this.operation, { ...this.#claimRequest(), session, sequence: claimSequence }];
+    if (!write) return undefined;
+    if (!write.isSent) Object.assign(write.body, { session, acked: this.sequence, sequence: ++this.sequence });
+    write.isSent = true;
+    return [write.operation, write.body];
+  }
+
+  /** @param {string} operation @param {Message} result @param {Link} link @param {number} time */
+  receive(operation, result, link, time) {
+    if (operation === "openSession") this.#onOpened(result, link, time);
+    else if (operation === "attachSession") this.#onAttached(result, link, time);
+    else if (operation === this.operation) this.#onClaimState(result, time);
+    else this.#onWritten({ result }, operation === "txn" && !result.succeeded);
+  }
+
+  /** @param {string} operation @param {Failure} failure */
+  receiveError(operation, failure) {
+    if (operation === "openSession") {
+      this.#onOpenError(failure);
+    } else if (failure.code.startsWith("SESSION_")) {
+      this.onSessionEnd("the cluster has ended the session", false);
+    } else if (operation === "attachSession") {
+      this.fail(failure);
+      this.#dropWrites(failure);
+    } else if (operation === this.operation) {
+      this.mayHaveClaim &&= !failure.definite;
+      this.fail(failure);
+    } else {
+      this.#onWritten({ failure }, failure.code === "NOT_HOLDER");
+    }
+  }
+
+  /** @param {boolean} wasUnsent */
+  detach(wasUnsent) {
+    this.#isAttached = false;
+    if (wasUnsent && !this.sessionID) this.opens--;
+  }
+
+  /** @param {Engine} engine */
+  moveTo(engine) {
+    this.engine.renewals.remove(this);
+    super.moveTo(engine);
+    this.#stalledMs = engine.stalledMs;
+    if (this.sessionID && !this.#hasEnded) engine.renewals.add(this);
+  }
+
+  /** A session outlives the renewal of its credential, until its deadline. @param {Failure} failure */
+  reject(failure) {
+    if (!this.sessionID) this.fail(failure);
+  }
+
+  /** @param {number} time */
+  expire(time) {
+    if (this.#isHeld) return this.#expireHold(time);
+    if (this.#hasEnded) return Infinity;
+    const { waitMs, hasWaited } = this.#command;
+    const { rejection, nodeError } = this.engine.router;
+    if (!this.sessionID) {
+      // A first call fails in an outage, because its endpoints may be wrong.
+      if (hasWaited && time < this.#waitDeadline) return this.#waitDeadline;
+      return this.failWithoutService(time, Math.min(Math.max(silenceTimeoutMs, waitMs ?? Infinity), leaderlessTimeoutMs));
+    }
+    // The cluster ends the wait itself, unless it is unreachable.
+    const giveUpAt = Math.min(Math.max(this.deadline, this.#waitDeadline + silenceTimeoutMs), this.#waitDeadline + leaderlessTimeoutMs);
+    if (time >= giveUpAt || (rejection && time >= this.deadline)) {
+      this.fail(rejection ?? nodeError ?? this.lastError ?? this.engine.router.describeOutage());
+    }
+    return Math.min(giveUpAt, Math.max(this.deadline, time + 1_000));
+  }
+
+  /**
+   * Ends the claim for its caller, with the first reason. A claim that the caller has not got is withdrawn.
+   * @param {Failure} failure @param {boolean} [mayRequeue] The session was lost in an outage, so a waiter can ask again.
+   */
+  fail(failure, mayRequeue = false) {
+    if (this.#hasEnded) return;
+    this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
+    this.stop();
+    if (!this.#isHeld) this.close({ isOutage: !this.sessionID && retryableCodes.includes(failure.code) });
+  }
+
+  /** Stops the keep-alives. The session stays open until close, because its end would tell the cluster that the work has stopped. */
+  stop() {
+    if (this.#hasEnded) return;
+    this.#endedAt = now();
+    this.engine.renewals.remove(this);
+    if (this.#writes.length) this.engine.dispatcher.expireAt(this.#endedAt);
+    const unsent = this.#writes.splice(this.#writes[0]?.isSent ? 1 : 0);
+    for (const { id } of unsent) this.#settle(id, { failure: holdIsOver });
+  }
+
+  /** Releases or withdraws the claim. @param {Message} how See Closing. */
+  close(how) {
+    this.stop();
+    this.#close ??= how;
+    this.#closeWhenIdle();
+  }
+
+  /** Sends a write exactly once, after the earlier ones. @param {number} id @param {string} operation @param {Message} body */
+  write(id, operation, body) {
+    if (this.#hasEnded) return this.#settle(id, { failure: holdIsOver });
+    this.#writes.push({ id, operation, body });
+    this.engine.dispatcher.advance(this);
+  }
+
+  /** @param {number} sentAt When the keep-alive was sent that the cluster has acknowledged. @param {number} time */
+  onAlive(sentAt, time) {
+    this.renewedAt = Math.max(this.renewedAt, sentAt);
+    this.#extend(time);
+  }
+
+  /** @param {Message} event @param {number} time */
+  onClaimEvent({ error, granted, leads }, time) {
+    if (!error) return this.#onClaimState(granted ?? leads, time);
+    if (error.code === "SESSION_OVER") return; // SessionEnded follows, and has the reason
+    this.mayHaveClaim = Boolean(this.#grant); // a lost grant keeps its place until it is closed
+    this.fail(error);
+  }
+
+  /** @param {string} message @param {boolean} isExpired false: the cause is an operator, or unknown. */
+  onSessionEnd(message, isExpired) {
+    const time = now();
+    if (this.#isHeld) this.#expireHold(time);
+    this.fail({ code: "SESSION_OVER", message }, isExpired || time >= this.deadline);
+    this.#dropWrites(holdIsOver);
+  }
+
+  /** Tells the caller why the lock is about to be lost, because the caller may notice the deadline first. @param {number} time */
+  warnIfInDoubt(time) {
+    if (this.#isHeld && this.deadline - time < 0.4 * this.ttlMs) this.emit("doubt", { cause: this.#describeExpiry() });
+  }
+
+  /** @returns {Request | undefined} */
+  #openRequest() {
+    const { dispatcher, emptySessions } = this.engine;
+    if (this.#awaitedCloses?.some((closing) => emptySessions.has(closing))) {
+      dispatcher.retry(this, { code: "LIMIT_REACHED", message: "the quota of sessions is in use" });
+      return undefined;
+    }
+    if (!this.opens) {
+      this.#awaitedCloses ??= emptySessions.size ? [] : undefined;
+      this.renewedAt = now(); // of the first attempt, which may have opened the session
+      this.deadline = this.renewedAt + safeFraction * this.ttlMs;
+      this.opening.createdUnixMs = this.#opensWithClaim ? Date.now() : undefined;
+    }
+    this.opens++;
+    return ["openSession", this.#opensWithClaim ? { ...this.opening, [this.operation]: this.#claimRequest() } : this.opening];
+  }
+
+  /** Returns the claim without its session, and with the part of the wait that is left. */
+  #claimRequest() {
+    const { waitMs } = this.#command;
+    const time = now();
+    this.mayHaveClaim = true;
+    this.#claimSentAt = Math.min(this.#claimSentAt, time);
+    const leftMs = waitMs ? Math.min(Math.max(1, Math.ceil(this.#waitDeadline - time)), maxWaitMs) : 0;
+    return { ...this.claim, try: waitMs === 0, waitMs: leftMs, labels: withDefaultLabels(this.claim.labels, this.engine.host.labels) };
+  }
+
+  /** @param {Message} result @param {Link} link @param {number} time */
+  #onOpened(result, link, time) {
+    const isRepeated = this.opens > 1;
+    this.sessionID = result.session;
+    this.#knownLink = link;
+    this.#life = link.life;
+    this.#isAttached = !isRepeated; // the events of a repeated request may have gone to another connection
+    this.#stalledMs = this.engine.stalledMs;
+    this.engine.renewals.add(this);
+    this.engine.dispatcher.expireAt(Math.max(this.deadline, time + 1_000));
+    if (result[this.operation]) this.#onClaimState(result[this.operation], time);
+    else if (result.claimError?.code === "HELD") this.receiveError(this.operation, { ...result.claimError, definite: true });
+    // Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+  }
+
+  /** @param {Failure} failure */
+  #onOpenError(failure) {
+    const { engine } = this;
+    if (failure.definite) this.opens--;
+    if (this.#opensWithClaim && ["SESSION_NOT_FOUND", "NOT_ENABLED"].includes(failure.code)) {
+      if (!this.opens) engine.separateClaimsUntil = now() + separateClaimsMs;
+      // An earlier attempt may have acquired the lock in a session that has since ended.
+      const message = `the new session has ended, or the clocks differ; requesting ${JSON.stringify(this.name)} again`;
+      if (failure.code === "SESSION_NOT_FOUND") this.emit("log", { level: "info", message });
+      this.#opensWithClaim = false;
+      this.opening.createdUnixMs = undefined;
+    } else if (failure.code === "LIMIT_REACHED" && this.#awaitedCloses?.length === 0) {
+      this.#awaitedCloses = [this, ...engine.emptySessions]; // never empty, so the request is repeated only once
+    } else {
+      this.fail(failure);
+    }
+  }
+
+  /** @param {Message} result @param {Link} link @param {number} time */
+  #onAttached({ claims, candidacies, ended }, link, time) {
+    if (!this.isKnownTo(link)) this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    this.#knownLink = link;
+    this.#life = link.life;
+    this.#isAttached = true;
+    const [state] = claims ?? candidacies ?? [];
+    if (state) {
+      this.#onClaimState(state, time);
+      this.#extend(time);
+    } else if (this.#isClaimed) {
+      this.fail(ended?.[0]?.error ?? { code: "NOT_HOLDER", message: "another may hold it" });
+    }
+    const outcome = this.#writes[0]?.outcome;
+    if (outcome) this.#onWritten(outcome, false);
+  }
+
+  /** @param {Message} state Of a claim that is queued or granted. @param {number} time */
+  #onClaimState(state, time) {
+    this.#isClaimed = true;
+    if (!state.token || this.#isHeld || this.#hasEnded) return;
+    this.#grant = state;
+    // A node ignores the fields that it does not know.
+    const ignored = ["atLeastMs", "atMostMs"].find((field) => this.claim[field] && !state[field]);
+    const unsupported = ignored ?? (this.claim.any && state.names?.length !== 1 ? "or" : undefined);
+    if (unsupported) {
+      return this.fail({ code: "NOT_ENABLED", message: `the node does not support the option "${unsupported}": upgrade all nodes` });
+    }
+    if (state.atMostMs) {
+      // The time counts from sending the request, so the holder stops first. After a wait, a repeated request gets a fresh figure.
+      if (time - this.#claimSentAt > state.atMostMs / 20 && !this.#hasRepeatedClaim) {
+        this.#hasRepeatedClaim = true;
+        this.#isClaimed = false;
+        this.#claimSentAt = time;
+        return this.engine.dispatcher.advance(this);
+      }
+      this.#maxHoldDeadline = this.#claimSentAt + state.atMostMs - clockErrorMs;
+    }
+    this.#handOver(time);
+  }
+
+  /** @param {number} time */
+  #handOver(time) {
+    if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
+    if (this.deadline - time < this.ttlMs / 2) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    const { token, names, term, predecessor } = this.#grant;
+    const { host, dispatcher } = this.engine;
+    this.#isHeld = true;
+    this.token = token;
+    this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
+    const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
+    this.emit("granted", { session: this.sessionID, token, names: this.names, term, predecessor, deadline, maxHoldDeadline });
+    dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
+  }
+
+  /**
+   * Moves the deadline after a keep-alive. The cluster also acknowledges the keep-alive of a holder whose lock was broken, so it counts
+   * only once the link has shown the claim. A response after the deadline does not bring the lock back.
+   * @param {number} time
+   */
+  #extend(time) {
+    const deadline = this.renewedAt + safeFraction * this.ttlMs;
+    if (!this.#isAttached || this.#hasEnded || deadline <= this.deadline || (this.#isHeld && time >= this.deadline)) return;
+    this.deadline = deadline;
+    this.#stalledMs = this.engine.stalledMs;
+    if (this.#isHeld) this.emit("renewed", { deadline: this.engine.host.toCallerTime(deadline) });
+    else this.#handOver(time);
+  }
+
+  /** @param {number} time */
+  #expireHold(time) {
+    if (!this.#hasEnded) {
+      const endsAt = Math.min(this.deadline, this.#maxHoldDeadline);
+      if (time < endsAt) return endsAt;
+      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() });
+      else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
+    }
+    const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
+    if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: `${this.name}: no node has confirmed the write in time` });
+    // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
+    const forgetAt = this.#endedAt + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
+    if (time >= forgetAt) this.finish("closed");
+    return time < dropAt ? dropAt : forgetAt;
+  }
+
+  #describeExpiry() {
+    const stalledMs = this.engine.stalledMs - this.#stalledMs;
+    const { rejection } = this.engine.router;
+    if (rejection) return `the cluster rejects the ${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: ${rejection.message}`;
+    if (stalledMs < this.ttlMs / 3) return "the cluster was not reached in time";
+    return `this process was paused for ${(stalledMs / 1000).toFixed(1)} s, and sent no keep-alive`;
+  }
+
+  /** @param {Message} outcome Of the first write. @param {boolean} suggestsLoss The caller then needs the reason before the outcome. */
+  #onWritten(outcome, suggestsLoss) {
+    const [write] = this.#writes;
+    if (!write) return;
+    if (suggestsLoss && !this.#hasEnded) {
+      write.outcome = outcome;
+      this.#isAttached = false;
+      return;
+    }
+    this.#writes.shift();
+    this.#settle(write.id, outcome);
+    this.#closeWhenIdle();
+  }
+
+  /** @param {Failure} failure */
+  #dropWrites(failure) {
+    if (!this.#writes.length) return;
+    for (const { id } of this.#writes.splice(0)) this.#settle(id, { failure });
+    this.#closeWhenIdle();
+  }
+
+  /** @param {number} id @param {Message} outcome */
+  #settle(id, outcome) {
+    this.engine.host.emit({ ...outcome, type: outcome.failure ? "failed" : "result", id, last: true });
+  }
+
+  /** Passes the session on to Closing, once the caller has given it up and no write is in progress. */
+  #closeWhenIdle() {
+    if (!this.#close || this.#writes.length || !this.engine.dispatcher.tasks.has(this)) return;
+    // An OpenSession that is still queued behind a handshake is repeated too, because the link will send it.
+    this.engine.remove(this);
+    new Closing(this, this.#close).start();
+  }
+}
+
+/** The error of a write that was not sent. The caller replaces it with the reason of the loss. */
+export const holdIsOver = { code: "NOT_HOLDER", message: "the lock is not held", definite: true };

@@ -1,0 +1,178 @@
+// The callers' side of the engine's thread. Commands and events are plain messages, and travel in batches.
+
+import * as crypto from "node:crypto";
+import * as dns from "node:dns";
+import * as fs from "node:fs";
+import * as net from "node:net";
+import * as os from "node:os";
+import * as path from "node:path";
+import * as perfHooks from "node:perf_hooks";
+import * as timers from "node:timers";
+import * as tls from "node:tls";
+import * as util from "node:util";
+import { compileFunction } from "node:vm";
+import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
+import { now } from "./clock.mjs";
+import { engineText } from "./engine-text.mjs";
+import { messageOf } from "./errors.mjs";
+import { processLabels } from "./labels.mjs";
+
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
+/** The modules that the engine may require. @type {Record<string, unknown>} */
+const engineModules = { crypto, dns, fs, net, os, path, perf_hooks: perfHooks, timers, tls, util };
+
+/** Returns the program of the worker. It uses import, because only Node gives such a program require. */
+const workerProgram = () => `
+  const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
+  Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
+    const { port, labels } = modules.at(-1).workerData;
+    const engine = {};
+    ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
+    const host = new engine.Host((events) => port.postMessage(events), labels);
+    port.on("message", (batch) => host.receive(batch));
+    port.postMessage([{ id: 0, type: "ready" }]);
+  });`;
+
+/** Runs the engine when it is needed, and passes its events to the callers. */
+export class EngineThread {
+  #usesWorker;
+  /** @type {Worker | undefined} */
+  #worker;
+  /** @type {import("node:worker_threads").MessagePort | undefined} */
+  #port;
+  /** @type {((batch: object) => void) | undefined} */
+  #send; // undefined until the engine is ready
+  /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
+  #handle; // keeps the process alive; undefined while no engine runs
+  #retained = 0;
+  #lastID = 0;
+  /** @type {Map<number, (event: any) => void>} */
+  #listeners = new Map();
+  /** @type {object[]} */
+  #commands = [];
+  /** @type {any[]} */
+  #events = [];
+  #nextEvent = 0; // a listener can call drain, so the position in the events is shared
+
+  /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
+  constructor(usesWorker) {
+    this.#usesWorker = usesWorker;
+  }
+
+  /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
+  start(command, listener) {
+    if (!this.#handle) this.#launch();
+    const id = ++this.#lastID;
+    command.id = id;
+    this.#listeners.set(id, listener);
+    this.post(command);
+    return id;
+  }
+
+  /** Ends a call or a watch, which gets no further event. @param {number} id */
+  cancel(id) {
+    if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
+  }
+
+  /** Sends a command without events. It uses no timer, because a program's tests may have replaced them. @param {object} command */
+  post(command) {
+    if (!this.#handle) return;
+    this.#commands.push(command);
+    if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
+  }
+
+  /** Handles the events that have arrived, although the event loop is busy. */
+  drain() {
+    for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
+  }
+
+  /** Keeps the process alive until release. Nothing else does, so a held lock does not. */
+  retain() {
+    this.#retained++;
+    if (this.#retained === 1) this.#handle?.ref();
+  }
+
+  release() {
+    this.#retained--;
+    if (this.#retained === 0) this.#handle?.unref();
+  }
+
+  #flush() {
+    if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
+  }
+
+  #launch() {
+    try {
+      if (this.#usesWorker) this.#launchWorker();
+    } catch {
+      this.#usesWorker = false; // as with --permission, which forbids workers
+    }
+    if (!this.#usesWorker) this.#launchHere();
+    if (!this.#retained) this.#handle?.unref();
+  }
+
+  #launchWorker() {
+    const { port1, port2 } = new MessageChannel();
+    // The worker must not load the program's preloaded modules again.
+    const options = { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" }, transferList: [port2] };
+    const worker = new Worker(workerProgram(), { ...options, workerData: { port: port2, labels: processLabels() } });
+    /** @param {string} cause */
+    const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
+    worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
+    port1.on("message", (events) => this.#receive(events)).unref();
+    this.#worker = worker;
+    this.#handle = worker;
+    this.#port = port1;
+  }
+
+  #launchHere() {
+    /** @type {any} */
+    const engine = {};
+    compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), processLabels());
+    this.#send = (batch) => host.receive(batch);
+    this.#handle = timers.setInterval(() => {}, maxTimerMs);
+  }
+
+  /** Ends the worker, and fails what is in progress. The next command starts a new worker. @param {string} message */
+  #stop(message) {
+    this.#worker?.terminate();
+    this.#port?.close();
+    this.#worker = undefined;
+    this.#port = undefined;
+    this.#send = undefined;
+    this.#handle = undefined;
+    this.#commands = [];
+    this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
+  }
+
+  /** @param {any[]} events */
+  #receive(events) {
+    this.#events = this.#nextEvent < this.#events.length ? this.#events.concat(events) : events;
+    if (this.#events === events) this.#nextEvent = 0;
+    while (this.#nextEvent < this.#events.length) {
+      const event = this.#events[this.#nextEvent++];
+      const listener = this.#listeners.get(event.id);
+      if (event.last) this.#listeners.delete(event.id);
+      if (listener) listener(event);
+      else if (!event.id) this.#onHostEvent(event.type);
+    }
+  }
+
+  /** @param {string} type */
+  #onHostEvent(type) {
+    // Commands wait until the worker is ready, because the engine compares the clocks by their time of sending.
+    if (type === "ready") {
+      this.#send = (batch) => this.#port?.postMessage(batch);
+      this.#flush();
+    } else if (this.#worker && !this.#listeners.size) {
+      this.#stop("it was idle");
+    }
+  }
+}
+
+/** The thread that all clients of this module share. */
+export const workerThread = new EngineThread(true);
+/** The same for clients whose settings cannot pass to a worker. */
+export const callerThread = new EngineThread(false);
