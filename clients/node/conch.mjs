@@ -2487,10 +2487,13 @@ class Addresses {
 // The credentials of a client's connections: their renewal, their rejection, and the warning before they expire.
 
 
-const minRenewalMs = 250;
+const minRenewalMs = 500;
 const maxRenewalMs = 3_600_000; // so that the node can say that a credential has begun to expire soon
 const renewalRetryMs = 5_000;
 const finalNoticeMs = 30_000; // a JWT gets no more, because its file is usually renewed shortly before its end
+
+/** Returns what identifies the client on a link. @param {Link} link */
+const credentialOf = ({ credentials }) => credentials.token ?? credentials.tls;
 
 /** Reads the credentials for each connection, and again at half of their remaining lifetime. */
 class Authentication {
@@ -2498,6 +2501,8 @@ class Authentication {
   #credentials;
   #expiresAt = Infinity;
   #expiresSoon = false;
+  /** @type {string | object | undefined} */
+  #unrenewed; // the credential that a renewal has found unchanged
   #warnAt = -Infinity;
 
   /** @param {ReturnType<typeof readSettings>} settings */
@@ -2528,7 +2533,9 @@ class Authentication {
   /** Presents the newest token. false: a new certificate needs a new connection. @param {Link} link @param {number} time */
   renew(link, time) {
     const { token, tls } = this.credentialsFor(link.address.endpoint);
-    if (!token && tls && tls !== link.credentials.tls) return false;
+    if ((token ?? tls) === credentialOf(link)) this.#unrenewed = token ?? tls;
+    else if (!token) return false;
+    link.credentials.token = token;
     link.authenticateAt = time + renewalRetryMs;
     link.send({ id: authenticateID, authenticate: { cell: this.#settings.cell, credential: token } });
     return true;
@@ -2539,11 +2546,8 @@ class Authentication {
    * @param {Link} link @param {number} time @param {number} [leftMs] It is 0 if the credential never expires. @param {boolean} [isSoon]
    */
   onAccepted(link, time, leftMs = 0, isSoon = false) {
-    const expiresAt = leftMs ? time + leftMs : Infinity;
-    // A credential that was read again, and still ends at about the same time, is not being renewed.
-    const isUnrenewed = Math.abs(expiresAt - this.#expiresAt) < leftMs / 4;
-    this.#expiresSoon = isSoon || (isUnrenewed && leftMs <= finalNoticeMs);
-    this.#expiresAt = expiresAt;
+    this.#expiresSoon = isSoon || (credentialOf(link) === this.#unrenewed && leftMs > 0 && leftMs <= finalNoticeMs);
+    this.#expiresAt = time + leftMs;
     link.authenticateAt = leftMs ? time + Math.min(Math.max(minRenewalMs, leftMs / 2), maxRenewalMs) : Infinity;
   }
 

@@ -18,18 +18,24 @@ test("a holder announces its standby, uses it when its connection breaks, and cl
   const isStandby = ({ socket }) => socket.alpnProtocol === "conch-standby" && !socket.destroyed;
   /** Moves the clock until a condition is true. */
   const passUntil = (condition) => until(() => skip(1_000) ?? client.get("key").then(condition));
+  /** A jump of the clock can start a search, whose connection would serve as the standby. */
+  const awaitStandby = (node) =>
+    passUntil(() => {
+      for (const stream of node.streams) if (!isStandby(stream)) stream.socket.destroy();
+      return node.streams.some((stream) => isStandby(stream) && stream.hello);
+    });
 
   const lock = await client.lock("job", { ttlMs: 3_600_000 });
   const used = nodes.find((node) => node.sent("acquire").length);
   const other = nodes.find((node) => node !== used);
   assert.deepEqual([used.streams[0].socket.alpnProtocol, used.streams[0].hello.credential], ["http/1.1", "secret"]);
-  await passUntil(() => other.streams.some((stream) => isStandby(stream) && stream.hello));
+  await awaitStandby(other);
   await client.get("key");
 
   other.handlers.txn = (_, stream) => ({ succeeded: isStandby(stream) });
   used.cut();
   await lock.put("key", "value");
-  await passUntil(() => used.streams.some(isStandby));
+  await awaitStandby(used);
   await lock.release();
   await passUntil(() => nodes.flatMap((node) => node.streams).filter(({ socket }) => !socket.destroyed).length === 1);
   await client.close();
