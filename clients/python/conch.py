@@ -12,34 +12,30 @@ The environment variable CONCH_URL has the URL that conch access prints. Without
 separated by commas. Client(url) and Client("host:port,host:port") override them. CONCH_CREDENTIAL_FILE names the file with the access
 token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command.
 
-Background threads renew each lock, and notice when an operator breaks it. If the cluster is unreachable, the client reports
+A background thread renews each lock, and notices when an operator breaks it. If the cluster is unreachable, the client reports
 the lock as lost before the cluster can grant it to another client.
 """
 
 from __future__ import annotations
 
 import _socket
-import _thread
 import asyncio
 import atexit
 import base64
 import contextlib
+import encodings.idna
 import errno
 import functools
 import getpass
-import http.client
 import importlib
 import inspect
-import io
 import ipaddress
 import itertools
-import json
 import logging
 import math
 import os
 import random
 import re
-import select
 import socket
 import ssl
 import sys
@@ -47,7 +43,7 @@ import threading
 import time
 import warnings
 import weakref
-from collections import deque
+from collections import OrderedDict, deque
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -55,20 +51,19 @@ from datetime import datetime, timedelta, timezone, tzinfo
 from pathlib import Path
 from types import FrameType, FunctionType, TracebackType
 from typing import (
-    Any, AsyncGenerator, Awaitable, Callable, Coroutine, Dict, Generator, Generic, Hashable, Iterable, Iterator, List, Literal, Mapping,
-    NamedTuple, NoReturn, Optional, Protocol, Sequence, Set, TYPE_CHECKING, Tuple, Type, TypeVar, TypedDict, Union, cast,
+    Any, AsyncGenerator, Awaitable, Callable, Coroutine, Dict, Generator, Generic, Iterable, Iterator, List, Literal, Mapping, NamedTuple,
+    NoReturn, Optional, Protocol, Sequence, Set, TYPE_CHECKING, Tuple, Type, TypeVar, TypedDict, Union, cast,
 )
-from urllib.parse import quote
 
 
 # ---- _green.py ----
 # Adapts the client to gevent and eventlet, which replace threads or sockets with versions for greenlets.
 #
-# If threads are patched, the client's workers are greenlets, and wait for their sockets in the library's event loop. If only sockets
-# are patched, the workers stay native threads, and a caller waits for them in the event loop, so that other greenlets go on.
+# The engine stays a native thread with unpatched sockets. A caller waits for it in the library's event loop, so that other greenlets go on.
 
 _EVENTLET_WAIT = 0.25  # seconds after which a socket is registered again, since a forked child shares and changes eventlet's epoll set
-_EVENTLET_POLL = 0.005  # seconds between the checks of a greenlet that waits for a native thread
+
+_Callback = Callable[[], object]
 
 
 class _Sleeper(Protocol):
@@ -82,79 +77,118 @@ class _Sleeper(Protocol):
 class _Green:
     """A library that has patched the process."""
 
-    def __init__(self, threads: bool) -> None:
+    def __init__(self, library: str, threads: bool) -> None:
+        self._library = sys.modules[library]
         self.threads = threads  # they are greenlets
         self.current: Callable[[], Any] = sys.modules["greenlet"].getcurrent
 
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        """Let other greenlets run until a socket may be ready, or the time is over."""
+    def unpatched(self, module: str, name: str) -> Any:
+        raise NotImplementedError
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        """Return a function by which any thread has a callback called in the event loop of this thread."""
         raise NotImplementedError
 
     def new_sleeper(self) -> Optional[_Sleeper]:
         """Return a sleeper that a native thread can wake. None: the caller is the event loop itself, as in a signal handler."""
         raise NotImplementedError
 
-
-class _Gevent(_Green):
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        sockets = importlib.import_module("gevent.socket")
-        with contextlib.suppress(socket.timeout):
-            (sockets.wait_write if writing else sockets.wait_read)(descriptor, seconds)
-
-    def new_sleeper(self) -> Optional[_Sleeper]:
-        hub = sys.modules["gevent"].get_hub()
-        return None if self.current() is hub else _GeventSleeper(hub.loop)
+    def spawner(self) -> Callable[[_Callback], None]:
+        """Return a function by which any thread starts a greenlet in this thread."""
+        schedule, spawn = self.scheduler(), self._library.spawn
+        return lambda work: schedule(functools.partial(spawn, work))
 
 
-class _GeventSleeper:
-    def __init__(self, loop: Any) -> None:
-        self._loop, self._woken = loop, importlib.import_module("gevent.event").Event()
+class _GreenSleeper:
+    def __init__(self, schedule: Callable[[_Callback], None], wait: Callable[..., object], signal: _Callback) -> None:
+        self._schedule, self._wait, self._signal = schedule, wait, signal
 
     def sleep(self, seconds: float) -> None:
-        self._woken.wait(seconds)
+        self._wait(timeout=seconds)
 
     def wake(self) -> None:
-        self._loop.run_callback_threadsafe(self._woken.set)
+        self._schedule(self._signal)
+
+
+class _Gevent(_Green):
+    def unpatched(self, module: str, name: str) -> Any:
+        return sys.modules["gevent.monkey"].get_original(module, name)
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        schedule: Callable[[_Callback], None] = self._library.get_hub().loop.run_callback_threadsafe
+        return schedule
+
+    def new_sleeper(self) -> Optional[_Sleeper]:
+        if self.current() is self._library.get_hub():
+            return None
+        woken = importlib.import_module("gevent.event").Event()
+        return _GreenSleeper(self.scheduler(), woken.wait, woken.set)
 
 
 class _Eventlet(_Green):
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        trampoline = sys.modules["eventlet.hubs"].trampoline
-        with contextlib.suppress(socket.timeout):
-            trampoline(descriptor, read=not writing, write=writing, timeout=min(seconds, _EVENTLET_WAIT), timeout_exc=socket.timeout)
+    def unpatched(self, module: str, name: str) -> Any:
+        return getattr(sys.modules["eventlet.patcher"].original(module), name)
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        hub = sys.modules["eventlet.hubs"].get_hub()
+        bridge: Optional[_EventletBridge] = getattr(hub, "_conch_bridge", None)
+        if not bridge or bridge.process != os.getpid():
+            bridge = _EventletBridge()
+            self._library.spawn_n(bridge.run)
+            hub._conch_bridge = bridge
+        return bridge.schedule
 
     def new_sleeper(self) -> Optional[_Sleeper]:
-        return None if self.current() is sys.modules["eventlet.hubs"].get_hub().greenlet else _EventletSleeper()
+        if self.current() is sys.modules["eventlet.hubs"].get_hub().greenlet:
+            return None
+        woken = importlib.import_module("eventlet.semaphore").Semaphore(0)
+        return _GreenSleeper(self.scheduler(), woken.acquire, woken.release)
 
 
-class _EventletSleeper:
-    """Polls, because eventlet has no call by which a native thread wakes a greenlet."""
+class _EventletBridge:
+    """A greenlet that calls the callbacks of native threads, because eventlet has no call by which such a thread wakes its event loop."""
 
-    def sleep(self, seconds: float) -> None:
-        sys.modules["eventlet"].sleep(min(seconds, _EVENTLET_POLL))
+    def __init__(self) -> None:
+        self.process = os.getpid()
+        self._callbacks: deque[_Callback] = deque()
+        self._reader, self._writer = _socket.socketpair()
+        self._reader.setblocking(False)
+        self._writer.setblocking(False)
 
-    def wake(self) -> None:
-        pass
+    def schedule(self, callback: _Callback) -> None:
+        self._callbacks.append(callback)
+        if self.process == os.getpid():
+            with contextlib.suppress(BlockingIOError):
+                self._writer.send(b"!")
+
+    def run(self) -> None:
+        trampoline = sys.modules["eventlet.hubs"].trampoline
+        while self.process == os.getpid():
+            with contextlib.suppress(BlockingIOError):
+                self._reader.recv(4096)
+            while self._callbacks:
+                self._callbacks.popleft()()
+            with contextlib.suppress(socket.timeout):
+                trampoline(self._reader.fileno(), read=True, timeout=_EVENTLET_WAIT, timeout_exc=socket.timeout)
 
 
 def _green() -> Optional[_Green]:
     """Return the library that has patched threads or sockets, if any. A program may patch after it has imported the client."""
+    if "greenlet" not in sys.modules:
+        return None
     patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
     if patched and (patched("_thread") or patched("socket")):
-        return _Gevent(patched("_thread"))
+        return _Gevent("gevent", patched("_thread"))
     patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
     if patched and (patched("thread") or patched("socket")):
-        return _Eventlet(patched("thread"))
+        return _Eventlet("eventlet", patched("thread"))
     return None
 
 
-def _start_thread(name: str, function: Callable[..., None], *arguments: object) -> None:
-    """Start a daemon thread. A greenlet gets no Thread object, since that prints a traceback if it ends in a forked child."""
+def _unpatched(module: str, name: str) -> Any:
+    """Return a function of the standard library as it was before gevent or eventlet replaced it."""
     green = _green()
-    if green and green.threads:
-        _thread.start_new_thread(function, arguments)
-    else:
-        threading.Thread(target=function, args=arguments, name=name, daemon=True).start()
+    return green.unpatched(module, name) if green else getattr(sys.modules.get(module) or importlib.import_module(module), name)
 
 
 # ---- _callers.py ----
@@ -314,7 +348,6 @@ def _forked() -> ConchError:
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
-_on_worker = ContextVar("conch worker", default=False)  # the running thread is one of the client's
 
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
@@ -361,7 +394,8 @@ def _any_set(events: Sequence[_Event]) -> bool:
 
 class _ThreadSleeper:
     def __init__(self) -> None:
-        self._asleep, self._first = threading.Lock(), threading.Lock()
+        new_lock = _unpatched("_thread", "allocate_lock")
+        self._asleep, self._first = new_lock(), new_lock()
         self._asleep.acquire()
 
     def sleep(self, seconds: float) -> None:
@@ -373,20 +407,20 @@ class _ThreadSleeper:
 
 
 def _new_sleeper() -> _Sleeper:
-    """Return a sleeper that lets the other greenlets of a caller's thread run, even if locks are not patched."""
-    green = None if _on_worker.get() else _green()
-    return (green and not green.threads and green.new_sleeper()) or _ThreadSleeper()
+    """Return a sleeper that lets the other greenlets of a caller's thread run."""
+    green = _green()
+    return (green and green.new_sleeper()) or _ThreadSleeper()
 
 
 def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
-    end = math.inf if timeout is None else time.monotonic() + timeout
-    sleeper = _new_sleeper()
+    end = math.inf if timeout is None else _now() + timeout
+    sleeper, process = _new_sleeper(), os.getpid()
     wake = sleeper.wake
     try:
         for event in events:
             event.wakers[wake] = None
-        while not _any_set(events):
-            left = end - time.monotonic()
+        while not _any_set(events) and process == os.getpid():  # a forked child may have inherited the greenlet that waits
+            left = end - _now()
             if left <= 0:
                 return False
             sleeper.sleep(min(left, _MAX_BLOCK))
@@ -396,13 +430,11 @@ def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
             event.wakers.pop(wake, None)
 
 
-def _pause(seconds: float) -> None:
-    """Sleep. A patched time.sleep would give each native worker thread an event loop of its own."""
-    _block((), seconds)
-
-
 async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking: bool) -> bool:
-    """Wait until one of the events is set. False: the timeout has passed. A task needs no thread for this."""
+    """Wait until one of the events is set. False: the timeout has passed. In a forked child, the wait also ends.
+
+    A task needs no thread for this.
+    """
     if _any_set(events):
         return True
     if blocking:
@@ -424,46 +456,30 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
 
 
 class _Gate:
-    """Admits the first per_key tickets of each key, and the first total tickets of all keys. The others wait in order."""
+    """Admits one ticket at a time, in order."""
 
-    def __init__(self, per_key: int, total: int = 0) -> None:
-        self.per_key, self.total = per_key, total
+    def __init__(self) -> None:
         self.tickets: Dict[_Ticket, None] = {}  # one for each caller
-        self.lines: Dict[Hashable, Dict[_Ticket, None]] = {}  # the same by key
-        self.waiting: Dict[_Ticket, None] = {}  # the tickets that are not admitted yet
 
 
 class _Ticket(_Event):
     """A place at a gate. The event is set when the ticket is admitted."""
 
-    def __init__(self, gate: _Gate, key: Hashable) -> None:
+    def __init__(self, gate: _Gate) -> None:
         super().__init__()
-        self._gate, self._key = gate, key
-        self._line = gate.lines.setdefault(key, {})
+        self._tickets = gate.tickets
 
     def join(self) -> None:
-        gate = self._gate
-        gate.waiting[self] = self._line[self] = gate.tickets[self] = None
-        if len(self._line) <= gate.per_key or len(gate.tickets) <= gate.total:
-            self.set()
-            gate.waiting.pop(self, None)
-        else:
-            self._admit()
+        self._tickets[self] = None
+        self._admit()
 
     def leave(self) -> None:
-        self._line.pop(self, None)
-        self._gate.tickets.pop(self, None)
-        self._gate.waiting.pop(self, None)
-        if self._gate.waiting:
-            self._admit()
-        if not self._line and self._key is not None and self._gate.lines.get(self._key) is self._line:
-            self._gate.lines.pop(self._key, None)  # a ticket that joins at this moment is at worst admitted early
+        self._tickets.pop(self, None)
+        self._admit()
 
     def _admit(self) -> None:
-        for ticket in list(self._line)[: self._gate.per_key] + list(self._gate.tickets)[: self._gate.total]:
-            if ticket in self._gate.waiting:
-                ticket.set()
-                self._gate.waiting.pop(ticket, None)
+        for first in list(self._tickets)[:1]:
+            first.set()
 
 
 # ---- _guard.py ----
@@ -520,385 +536,1025 @@ class _Guard:
         return self.lock is not None and self.lock() is not None and not self.was_exited()
 
 
-# ---- _limits.py ----
-# Timeouts and limits that several modules share. Times are seconds.
+# ---- _schema.py ----
+# The protocol's messages, for the codec. Generated from api/conch.proto by make generate. Do not edit.
 
-_SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
-_PAUSE = 0.1  # between attempts at most, at the start of an outage
-_MAX_PAUSE = 0.5  # the same, in a long outage
-_REPEAT = {"UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"}  # the codes after which a request is sent again
-_RENEWED = {*_REPEAT, "UNAUTHENTICATED"}  # the same for a session, which outlives an access token that is renewed
-_OPENING = 30.0  # for a cluster without a leader, unless the caller waits for less
-_LEAST = 5.0  # the same, however short the caller waits, and for finding a node that answers
-_FIRST = 1.0  # for the first response of a node; a node that hangs costs no more
-_LISTEN = 30.0  # for which a long poll may be silent
-_PROBE = 3.0  # between the linearizable reads by which holders, waiters and watches check their node
-_PROBE_TIMEOUT = 4.0  # for such a read at most, so that two nodes that hang delay a change by less than 10 s
-_POLL_DELAY = 0.1  # for which a holder has no long poll, because most holds are shorter
+# fmt: off
+# The fields of each message, as "NUMBER NAME TYPE". A star marks a repeated field. A map has only strings.
+_MESSAGES: dict[str, str] = {
+    "ClientFrames": "1 requests Request*",
+    "ServerFrames": "1 responses Response*",
+    "ElectionInfo": "1 name string,2 term uint64,3 token uint64,4 leader Leader,5 candidates Candidate*,6 candidateCount uint64,"
+        "7 revision uint64,8 last Predecessor,9 ended Predecessor*,10 createRevision uint64,11 agingMs uint64,"
+        "12 preemptMs uint64,13 delayedMs uint64,180 stopping StoppingHolder",
+    "Request": "1 id uint64,2 hello Hello,3 openSession OpenSessionRequest,4 keepAlive KeepAliveRequest,"
+        "5 closeSession CloseSessionRequest,7 attachSession AttachSessionRequest,10 acquire AcquireRequest,"
+        "11 release ReleaseRequest,12 cancelClaim CancelClaimRequest,18 range RangeRequest,19 txn TxnRequest,"
+        "21 watch WatchRequest,22 cancelWatch CancelWatchRequest,26 campaign CampaignRequest,"
+        "27 proclaim ProclaimRequest,28 resign ResignRequest,29 transfer TransferRequest,"
+        "31 showElection ShowElectionRequest,36 whoAmI WhoAmIRequest,42 authenticate AuthenticateRequest,"
+        "60 resizeSemaphore ResizeSemaphoreRequest,160 planRun PlanRunRequest",
+    "Response": "1 id uint64,2 error Error,3 hello HelloResponse,4 openSession OpenSessionResponse,5 alive Alive,"
+        "6 closeSession CloseSessionResponse,8 attachSession AttachSessionResponse,11 acquire AcquireResponse,"
+        "12 release ReleaseResponse,13 cancelClaim CancelClaimResponse,19 range RangeResponse,20 txn TxnResponse,"
+        "22 watch WatchResponse,26 claim ClaimEvent,27 sessionEnded SessionEnded,29 campaign CampaignResponse,"
+        "30 proclaim ProclaimResponse,31 resign ResignResponse,32 transfer TransferResponse,"
+        "34 showElection ShowElectionResponse,39 whoAmI WhoAmIResponse,45 authenticate AuthenticateResponse,"
+        "60 resizeSemaphore ResizeSemaphoreResponse,160 planRun PlanRunResponse",
+    "Leader": "1 session uint64,2 token uint64,3 value bytes,4 sinceUnixMs int64,5 sinceRevision uint64,6 labels map,"
+        "7 priority sint32,8 sequence uint64,9 tenureMs uint64,10 atMostMs uint64,11 identity string",
+    "Candidate": "1 session uint64,2 value bytes,3 position uint64,4 priority sint32,5 effective sint32,6 preempt bool,"
+        "7 sinceUnixMs int64,8 deadlineMs uint64,9 labels map,10 sequence uint64,11 identity string",
+    "Predecessor": "1 token uint64,2 session uint64,3 ended EndReason,4 value bytes,5 reason string,6 by string,"
+        "7 lastToken uint64,75 byIdentity string,166 unhealthy bool",
+    "StoppingHolder": "1 session uint64,2 token uint64,3 labels map,4 identity string,5 permits uint64,6 mode Mode,"
+        "7 remainingMs uint64,8 deadlineMs uint64,9 lastHeardMs uint64,10 name string",
+    "Hello": "1 cell string,2 client string,3 credential string",
+    "OpenSessionRequest": "1 cell string,2 nonce bytes,3 ttlMs uint64,4 labels map,5 lease bool,6 id uint64,96 createdUnixMs int64,"
+        "97 acquire AcquireRequest,98 campaign CampaignRequest",
+    "KeepAliveRequest": "1 cell string,2 sessions KeepAlive*",
+    "CloseSessionRequest": "1 cell string,2 session uint64,180 reason string",
+    "AttachSessionRequest": "1 cell string,2 session uint64,3 nonce bytes",
+    "AcquireRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 items ClaimItem*,6 try bool,7 waitMs uint64,"
+        "8 labels map,9 lockDelayMs uint64,10 atLeastMs uint64,11 atMostMs uint64,12 any bool,13 under uint64*,"
+        "14 keep bool",
+    "ReleaseRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 ended bool",
+    "CancelClaimRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 claimSequence uint64",
+    "RangeRequest": "1 cell string,2 space Space,3 key bytes,4 rangeEnd bytes,5 revision uint64,6 limit uint64,7 serializable bool,"
+        "8 keysOnly bool,9 countOnly bool,10 order Order,11 descending bool,12 minModRevision uint64,"
+        "13 maxModRevision uint64,14 minCreateRevision uint64,15 maxCreateRevision uint64,16 noCount bool,17 clock bool",
+    "TxnRequest": "1 cell string,2 compares Compare*,3 success Op*,4 failure Op*,5 session uint64,6 sequence uint64,"
+        "7 acked uint64,8 serializable bool,9 large bool,65 jobAudit JobAudit,80 renewals SessionRenewal*,"
+        "95 unlocks TxnUnlock*",
+    "WatchRequest": "1 cell string,2 space Space,3 key bytes,4 rangeEnd bytes,5 fromRevision uint64,6 prev bool,7 noPut bool,"
+        "8 noDelete bool,9 progress bool,10 toCome bool,11 skipCompacted bool",
+    "CancelWatchRequest": "1 watch uint64",
+    "CampaignRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 value bytes,7 priority sint32,"
+        "8 preempt bool,9 tenureMs uint64,10 agingMs uint64,11 try bool,12 waitMs uint64,13 labels map,"
+        "14 lockDelayMs uint64,15 atLeastMs uint64,16 atMostMs uint64",
+    "ProclaimRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 value bytes,"
+        "8 lock bool",
+    "ResignRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 reason string,"
+        "8 by string,9 ended bool,166 unhealthy bool,180 force bool",
+    "TransferRequest": "1 cell string,2 session uint64,3 sequence uint64,4 acked uint64,5 name string,6 token uint64,7 to uint64,"
+        "8 reason string,9 by string",
+    "ShowElectionRequest": "1 cell string,2 name string",
+    "WhoAmIRequest": "1 cell string",
+    "AuthenticateRequest": "1 cell string,2 credential string",
+    "ResizeSemaphoreRequest": "1 cell string,2 name string,3 capacity uint64,4 reason string,5 by string,6 forget bool",
+    "PlanRunRequest": "1 cell string,2 name string,3 cron string,4 everyMs uint64,5 atMs uint64,6 tz string,7 graceMs uint64,"
+        "8 retry bool,9 attempts uint64,10 calledUnixMs uint64,11 token uint64,12 host string,13 user string,"
+        "14 state string,15 ended bool,16 exitCode sint32,17 durationMs uint64",
+    "Error": "1 code Code,2 message string,3 definite bool,4 holder uint64,5 token uint64,6 sinceUnixMs int64,"
+        "7 position uint64,8 holderLabels map,9 retryAfterMs uint64,10 revision uint64,11 leaderEndpoint string,"
+        "12 cause Cause,13 circle CircleStep*,14 circleLength uint64,15 endpoints string*,16 holderExpiresMs uint64,"
+        "180 stopping StoppingHolder",
+    "HelloResponse": "1 cell string,2 node string,3 version string,4 leader LeaderHint,5 life uint64,6 credentialExpiresInMs uint64,"
+        "7 credentialExpiresSoon bool",
+    "OpenSessionResponse": "1 session uint64,2 ttlMs uint64,3 revision uint64,96 acquire AcquireResponse,97 campaign CampaignResponse,"
+        "98 claimError Error",
+    "Alive": "1 sessions KeepAlive*,96 reconnectSpreadMs uint64",
+    "CloseSessionResponse": "1 revision uint64",
+    "AttachSessionResponse": "1 session uint64,2 ttlMs uint64,3 claims AcquireResponse*,4 revision uint64,5 candidacies CampaignResponse*,"
+        "6 ended ClaimEvent*",
+    "AcquireResponse": "1 session uint64,2 sequence uint64,3 state ClaimState,4 token uint64,5 revision uint64,6 position uint64,"
+        "7 sinceUnixMs int64,8 names string*,9 predecessor Predecessor,10 atLeastMs uint64,11 atMostMs uint64,"
+        "12 any bool,13 tokens uint64",
+    "ReleaseResponse": "1 revision uint64,136 sessionHasKeys bool",
+    "CancelClaimResponse": "1 wasGranted bool,2 revision uint64",
+    "RangeResponse": "1 kvs KeyValue*,2 more bool,3 count uint64,4 revision uint64,5 clock CellClock",
+    "TxnResponse": "1 succeeded bool,2 results OpResult*,3 revision uint64",
+    "WatchResponse": "1 events WatchEvent*,2 revision uint64,3 started bool",
+    "ClaimEvent": "1 session uint64,2 sequence uint64,3 granted AcquireResponse,4 error Error,5 revision uint64,"
+        "6 leads CampaignResponse",
+    "SessionEnded": "1 session uint64,2 reason EndReason,3 message string,4 revision uint64",
+    "CampaignResponse": "1 session uint64,2 sequence uint64,3 state ClaimState,4 name string,5 token uint64,6 term uint64,"
+        "7 revision uint64,8 sinceUnixMs int64,9 position uint64,10 predecessor Predecessor,11 lockDelayMs uint64,"
+        "12 atLeastMs uint64,13 atMostMs uint64",
+    "ProclaimResponse": "1 revision uint64",
+    "ResignResponse": "1 revision uint64,136 sessionHasKeys bool,180 stopping StoppingHolder",
+    "TransferResponse": "1 revision uint64,2 token uint64,180 stopping StoppingHolder",
+    "ShowElectionResponse": "1 election ElectionInfo,2 revision uint64",
+    "WhoAmIResponse": "1 identity string,2 credential string,3 expiresInMs uint64,4 mode RightsMode,5 rules string*,"
+        "6 providers LoginProvider*",
+    "AuthenticateResponse": "1 expiresInMs uint64,2 expiresSoon bool",
+    "ResizeSemaphoreResponse": "1 revision uint64,2 previousCapacity uint64,3 rejectedWaiters uint64",
+    "PlanRunResponse": "1 action Action,2 record bytes,3 modRevision uint64,4 state string,5 run JobRun,6 pause JobPause,"
+        "7 delayMs uint64,8 waitMs uint64,9 skewMs int64",
+    "KeepAlive": "1 session uint64,2 number uint64,3 ttlMs uint64",
+    "ClaimItem": "1 name string,2 mode Mode,3 permits uint64,4 capacity uint64",
+    "Compare": "1 target Target,2 result Result,3 key bytes,4 rangeEnd bytes,5 value bytes,6 number uint64",
+    "Op": "1 range RangeRequest,2 put PutOp,3 delete DeleteOp,4 txn TxnRequest",
+    "JobAudit": "1 action string,2 reason string,3 by string",
+    "SessionRenewal": "1 session uint64,2 ttlMs uint64,3 labels map",
+    "TxnUnlock": "1 name bytes,2 rangeEnd bytes,3 client string,4 breakOthers bool",
+    "CircleStep": "1 name string,2 session uint64,3 labels map,4 awaits bool,5 own bool",
+    "LeaderHint": "1 node string,2 endpoint string",
+    "KeyValue": "1 key bytes,2 value bytes,3 createRevision uint64,4 modRevision uint64,5 version uint64,6 session uint64",
+    "CellClock": "1 unixMs int64,2 movedMs int64",
+    "OpResult": "1 range RangeResponse,2 put PutResult,3 delete DeleteResult,4 txn TxnResponse",
+    "WatchEvent": "1 deleted bool,2 kv KeyValue,3 prev KeyValue,4 unixMs int64",
+    "LoginProvider": "1 name string,2 url string,3 client string,4 authorities string",
+    "JobRun": "1 beginUnixMs int64,2 endUnixMs int64,3 attempt uint64,4 missed uint64,5 token uint64,6 host string,"
+        "7 startedUnixMs int64,8 exited bool,9 exitCode sint32",
+    "JobPause": "1 sinceUnixMs int64,2 untilUnixMs int64,3 user string,4 reason string",
+    "PutOp": "1 key bytes,2 value bytes,3 session uint64,4 prev bool,5 keepValue bool,6 keepSession bool,7 counter bytes,"
+        "8 numbered bool",
+    "DeleteOp": "1 key bytes,2 rangeEnd bytes,3 prev bool",
+    "PutResult": "1 prev KeyValue,2 key bytes",
+    "DeleteResult": "1 deleted uint64,2 prevs KeyValue*",
+}
 
-# Each request in progress takes a connection and a thread. Requests beyond these limits of a client wait in a queue.
-_MAX_REQUESTS = 32  # that a node answers at once; also the limit for releases
-_MAX_CHECKS = 16  # by watches at once; a client keeps as many idle connections
-_MAX_POLLS = 256  # long polls of waiters; also the limit for those of leaders and watches, of which the rest only probe
-_MAX_LOCK_POLLS = 16  # long polls of lock holders; further locks are checked in batches
+# The names of each enum's values.
+_ENUMS: dict[str, dict[int, str]] = {
+    "EndReason": {0: "END_NONE", 1: "END_RELEASED", 2: "END_EXPIRED", 3: "END_CLOSED", 4: "END_ENDED", 5: "END_BROKEN",
+        6: "END_TRANSFERRED"},
+    "Mode": {0: "EXCLUSIVE", 1: "SHARED", 2: "PERMITS"},
+    "Space": {0: "KEYS", 1: "LOCKS", 2: "ELECTIONS"},
+    "Order": {0: "ORDER_KEY", 1: "ORDER_VERSION", 2: "ORDER_CREATE", 3: "ORDER_MOD", 4: "ORDER_VALUE"},
+    "Code": {0: "OK", 1: "INVALID_ARGUMENT", 2: "UNKNOWN_OUTCOME", 3: "NO_LEADER", 4: "OVERLOADED", 5: "UNAVAILABLE",
+        6: "CELL_NOT_FOUND", 7: "INTERNAL", 8: "SESSION_NOT_FOUND", 9: "SEQUENCE_TOO_OLD", 10: "HELD",
+        11: "WAIT_TIMED_OUT", 12: "CLAIM_CANCELLED", 13: "SESSION_OVER", 14: "NOT_HOLDER", 15: "TOKEN_MISMATCH",
+        16: "LOCK_NOT_FOUND", 17: "LIMIT_REACHED", 18: "NO_SPACE", 19: "COMPACTED", 20: "FUTURE_REVISION",
+        21: "LAGGING", 22: "NOT_FOUND", 23: "SPACE_READ_ONLY", 24: "CAPACITY_MISMATCH", 25: "CLAIM_BROKEN",
+        26: "CLAIM_TRANSFERRED", 27: "AGING_MISMATCH", 28: "NOT_ENABLED", 29: "NO_QUORUM", 30: "MEMBER_REFUSED",
+        31: "CLAIM_EXPIRED", 32: "UNAUTHENTICATED", 33: "PERMISSION_DENIED", 34: "DEADLOCK", 35: "CELL_ELSEWHERE",
+        36: "CELL_REFUSED"},
+    "Cause": {0: "CAUSE_UNSPECIFIED", 1: "DUPLICATE_KEY", 2: "TOO_MANY_OPERATIONS", 3: "OUT_OF_BOUNDS",
+        4: "SESSION_EXISTS", 5: "RESPONSE_CACHE_FULL", 6: "ISSUER_KEYS_UNAVAILABLE", 7: "ISSUER_PROBE"},
+    "ClaimState": {0: "CLAIM_UNKNOWN", 1: "CLAIM_QUEUED", 2: "CLAIM_GRANTED"},
+    "RightsMode": {0: "RIGHTS_OFF", 1: "RIGHTS_TRIAL", 2: "RIGHTS_ON"},
+    "Action": {0: "ACTION_UNSPECIFIED", 1: "RUN", 2: "WAIT", 3: "DONE", 4: "PAUSED"},
+    "Target": {0: "VALUE", 1: "VERSION", 2: "CREATE", 3: "MOD", 4: "SESSION", 5: "HELD_LOCK"},
+    "Result": {0: "EQUAL", 1: "GREATER", 2: "LESS", 3: "NOT_EQUAL"},
+}
+# fmt: on
 
 
-def _descriptor_limit() -> int:
-    """Return how many files the process may open."""
-    limit = os.sysconf("SC_OPEN_MAX") if hasattr(os, "sysconf") else -1
-    return limit if limit > 0 else 1 << 20
+# ---- _codec.py ----
+# Protobuf, from the tables in _schema. A message is a dict with the field names of the JSON form, and an enum value is its name.
+
+_Message = Dict[str, Any]
+_Bytes = Union[bytes, bytearray]
+_MAP_ENTRY = "map"  # the type of a map from strings to strings, and the name of the message for one of its entries
+_SHORT_VARINTS = [bytes((n,)) for n in range(128)]
 
 
-# ---- _streams.py ----
-# The byte stream of a connection, with or without TLS. Any worker of the process that opened a stream may use it.
-#
-# The sockets of gevent and eventlet belong to one native thread, and go on reading in a forked child. Under these libraries a stream
-# therefore has an unpatched socket. TLS works on memory buffers, because wrap_socket would return a patched socket again.
+def _varint(n: int) -> bytes:
+    if n < 128:
+        return _SHORT_VARINTS[n]
+    out = bytearray()
+    while n > 127:
+        out.append(n & 127 | 128)
+        n >>= 7
+    out.append(n)
+    return bytes(out)
 
-_TLS_CHUNK = 65536  # bytes that are encrypted, or read from the socket, at a time
+
+def _read_varint(data: _Bytes, i: int) -> Tuple[int, int]:
+    """Return the number that starts at index i, and the index after it. Raise IndexError if the data ends before."""
+    n = shift = 0
+    while (byte := data[i]) > 127:
+        n |= (byte & 127) << shift
+        shift += 7
+        i += 1
+        if shift > 63:
+            raise ValueError("a number has more than 64 bits")
+    return n | byte << shift, i + 1
 
 
-class _Stream:
-    """A TCP socket, which http.client can read a response from."""
+def _integer(value: Any, low: int, high: int) -> int:
+    """Return a value as an integer, if it is at least low and less than high. Digits and whole floats count as integers."""
+    n = int(value)
+    if not low <= n < high or (n != value and not isinstance(value, str)):
+        raise ValueError(f"{value!r} is not a whole number in the allowed range")
+    return n
 
-    def __init__(self, family: int, kind: int, protocol: int) -> None:
-        green = _green()
-        self._socket = (_socket.socket if green else socket.socket)(family, kind, protocol)
-        self._green = green if green and green.threads else None  # None: the socket blocks its thread
-        self._process = os.getpid()
-        self._timeout = -1.0
-        self._tls: Optional[ssl.SSLObject] = None
 
-    def fileno(self) -> int:
-        return self._socket.fileno()
+_TO_WIRE: Dict[str, Callable[[Any], int]] = {
+    "uint64": lambda value: _integer(value, 0, 1 << 64),
+    "int64": lambda value: _integer(value, -(1 << 63), 1 << 63) % (1 << 64),
+    "sint32": lambda value: (n := _integer(value, -(1 << 31), 1 << 31)) << 1 ^ n >> 31,
+    "bool": bool,
+    **{enum: {name: n for n, name in names.items()}.__getitem__ for enum, names in _ENUMS.items()},
+}
+_FROM_WIRE: Dict[str, Callable[[int], Any]] = {
+    "int64": lambda n: n - (n >> 63 << 64),
+    "sint32": lambda n: n >> 1 ^ -(n & 1),
+    "bool": bool,
+    **{enum: functools.partial(lambda names, n: names.get(n) or f"UNKNOWN_{n}", names) for enum, names in _ENUMS.items()},
+}
 
-    def set_timeout(self, seconds: float) -> None:
-        """Limit how long each further operation on the socket waits."""
-        if seconds != self._timeout:
-            self._timeout = seconds
-            self._socket.settimeout(0 if self._green else seconds)
 
-    def connect(self, address: Any) -> None:
-        def attempt() -> None:
-            try:
-                self._socket.connect(address)  # a repeated call tells how the first one has ended
-            except OSError as e:
-                if e.errno != errno.EISCONN:
-                    raise
+class _Field:
+    __slots__ = "name", "type", "repeated", "tag", "key", "to_wire", "from_wire"
 
-        self._when_ready(True, attempt)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    def __init__(self, row: str) -> None:
+        number, self.name, declared = row.split()
+        self.type, self.repeated = declared.rstrip("*"), declared.endswith("*")
+        self.to_wire: Optional[Callable[[Any], int]] = _TO_WIRE.get(self.type)  # None: the field is not a number
+        self.from_wire = _FROM_WIRE.get(self.type)
+        self.tag = int(number) << 3 | (0 if self.to_wire and not self.repeated else 2)  # repeated numbers are packed
+        self.key = _varint(self.tag)
 
-    def start_tls(self, context: ssl.SSLContext, host: str) -> None:
-        """Complete the handshake. After a timeout, another call continues it."""
-        if not self._tls:
-            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
-        self._through_tls(self._tls.do_handshake)
 
-    def has_ended(self) -> bool:
-        """Report, without waiting, whether the peer has ended an idle stream. Any data counts, because no response is due."""
+_FIELDS = {name: [_Field(row) for row in rows.split(",") if row] for name, rows in _MESSAGES.items()}
+_FIELDS[_MAP_ENTRY] = [_Field("1 key string"), _Field("2 value string")]
+_FIELDS_BY_NAME = {name: {f.name: f for f in fields} for name, fields in _FIELDS.items()}
+_FIELDS_BY_TAG = {name: {f.tag: f for f in fields} for name, fields in _FIELDS.items()}
+
+
+def _encode(name: str, message: Mapping[str, Any]) -> bytes:
+    """Encode a message. Text counts as its UTF-8, and a nested message may be given as bytes. A wrong value raises ValueError."""
+    parts, fields = [], _FIELDS_BY_NAME[name]
+    for field_name, value in message.items():
+        f = fields[field_name]
         try:
-            self.set_timeout(0)
-            self._socket.recv(1, socket.MSG_PEEK)
-        except OSError as e:
-            return not isinstance(e, BlockingIOError)
-        return True
+            if f.to_wire and not f.repeated:
+                parts += [f.key, _varint(f.to_wire(value))]
+            elif f.to_wire:
+                packed = b"".join([_varint(f.to_wire(n)) for n in value])
+                parts += [f.key, _varint(len(packed)), packed]
+            elif f.type == _MAP_ENTRY:
+                parts.append(_encode_map(f.key, tuple(value.items())))
+            else:
+                for item in value if f.repeated else (value,):
+                    data = item.encode() if isinstance(item, str) else item if isinstance(item, bytes) else _encode(f.type, item)
+                    parts += [f.key, _varint(len(data)), data]
+        except (AttributeError, KeyError, OverflowError, TypeError):
+            raise ValueError(f"{field_name}: got an invalid {type(value).__name__}") from None
+        except ValueError as e:
+            raise ValueError(f"{field_name}: {e}") from None
+    return b"".join(parts)
 
-    def send(self, data: bytes) -> None:
-        if not self._tls:
-            self._send_all(data)
+
+@functools.lru_cache(maxsize=64)  # most requests have the same labels
+def _encode_map(key: bytes, items: Tuple[Tuple[str, str], ...]) -> bytes:
+    entries = [_encode(_MAP_ENTRY, {"key": k, "value": v}) for k, v in items]
+    return b"".join([key + _varint(len(entry)) + entry for entry in entries])
+
+
+def _decode(name: str, data: bytes) -> _Message:
+    """Decode a message. Unknown fields are skipped, and fields with their default value are absent. Invalid data raises ValueError."""
+    try:
+        return _decode_fields(name, data, 0, len(data))
+    except (IndexError, RecursionError):
+        raise ValueError(f"the message {name} is malformed") from None
+
+
+def _decode_fields(name: str, data: bytes, i: int, end: int) -> _Message:
+    message: _Message = {}
+    fields = _FIELDS_BY_TAG[name]
+    while i < end:
+        tag = data[i]
+        i += 1
+        if tag > 127:
+            tag, i = _read_varint(data, i - 1)
+        if tag & 5:  # the protocol has no field of a fixed size
+            i += 8 if tag & 7 == 1 else 4
+            continue
+        number = data[i]  # the value, or its length
+        i += 1
+        if number > 127:
+            number, i = _read_varint(data, i - 1)
+        f = fields.get(tag)
+        if not tag & 2:
+            if f:
+                message[f.name] = f.from_wire(number) if f.from_wire else number
+            continue
+        start, i = i, i + number
+        if not f or i > end:
+            continue
+        if f.to_wire:
+            while start < i:
+                number, start = _read_varint(data, start)
+                message.setdefault(f.name, []).append(number)
+            continue
+        value: Any
+        if f.type in _FIELDS:
+            value = _decode_fields(f.type, data, start, i)
+        else:
+            value = data[start:i].decode(errors="replace") if f.type == "string" else data[start:i]
+        if f.repeated:
+            message.setdefault(f.name, []).append(value)
+        elif f.type == _MAP_ENTRY:
+            message.setdefault(f.name, {})[value.get("key", "")] = value.get("value", "")
+        else:
+            message[f.name] = value
+    if i > end:
+        raise ValueError(f"the message {name} is malformed")
+    return message
+
+
+# ---- _addresses.py ----
+# The addresses at which a client looks for a node.
+
+_MAX_ENDPOINTS = 128  # that a client knows of
+_LOOKUP_INTERVAL = 1.0  # seconds between two lookups of one name, at least
+_LOOKUP_WAIT = 0.25  # seconds for which the first lookup of a name holds back the later endpoints
+
+
+class _Address:
+    """One IP address of an endpoint."""
+
+    def __init__(self, endpoint: str, family: int, target: Any) -> None:
+        self.endpoint, self.host, self.family, self.target = endpoint, _host_of(endpoint), family, target
+        self.tried = -math.inf  # when it was last dialed, or has last failed
+        self.retry_at = -math.inf  # before this, it is not dialed again
+        self.is_http_proxy = False  # the next connection asks for a WebSocket
+
+
+class _Addresses:
+    """Resolves the endpoints. Each lookup has a thread of its own, since nothing can interrupt it."""
+
+    def __init__(self, listed: List[str], post: Callable[..., None]) -> None:
+        """post has the engine's thread call a function."""
+        self._listed = self.endpoints = listed  # the best first; a redirect changes endpoints
+        self._post = post
+        self._start_thread, self._resolve = _unpatched("_thread", "start_new_thread"), _unpatched("socket", "getaddrinfo")
+        self._found: Dict[str, List[_Address]] = {}  # by endpoint
+        self._lookup_due: Dict[str, float] = {}  # infinite during a lookup, and for an IP address
+        self._wait_until: Dict[str, float] = {}  # for the first lookup
+
+    def redirect(self, named: List[str]) -> None:
+        """Put the nodes that have the client's cell first, in the order in which the client lists them."""
+        ordered = [*[e for e in self._listed if e in named], *named, *self.endpoints]
+        self.endpoints = list(dict.fromkeys(ordered))[:_MAX_ENDPOINTS]
+
+    def rank(self, address: _Address) -> int:
+        """Return 0 for an address of the best endpoint, and higher numbers for the others."""
+        return self.endpoints.index(address.endpoint) if address.endpoint in self.endpoints else _MAX_ENDPOINTS
+
+    def is_known(self, endpoint: str) -> bool:
+        return bool(self._found.get(endpoint))
+
+    def current(self, now: float) -> List[_Address]:
+        """Return the known addresses, the best first. Names are looked up again for the next call, because they may have moved."""
+        for endpoint in self.endpoints:
+            if now >= self._lookup_due.get(endpoint, -math.inf):
+                self._begin_lookup(endpoint, now)
+        addresses: List[_Address] = []
+        for endpoint in self.endpoints:
+            if endpoint not in self._found and now < self._wait_until[endpoint]:
+                break
+            addresses += self._found.get(endpoint, [])
+        return addresses
+
+    def _begin_lookup(self, endpoint: str, now: float) -> None:
+        host, port = _host_of(endpoint), int(endpoint.rpartition(":")[2])
+        self._lookup_due[endpoint] = math.inf
+        self._wait_until.setdefault(endpoint, now + _LOOKUP_WAIT)
+        with contextlib.suppress(OSError, ValueError):
+            ipaddress.ip_address(host)
+            self._accept(endpoint, _socket.getaddrinfo(host, port, 0, _socket.SOCK_STREAM), math.inf)
             return
-        left = memoryview(data)
-        while left:
-            left = left[self._through_tls(self._tls.write, left[:_TLS_CHUNK]) :]
-
-    def receive(self, limit: int) -> bytes:
-        """Return the next bytes, or none at the end of the stream."""
-        if not self._tls:
-            return self._when_ready(False, self._socket.recv, limit)
         try:
-            return self._through_tls(self._tls.read, limit)
-        except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # HTTP and JSON show whether a response is complete
-            return b""
+            self._start_thread(self._look_up, (endpoint, host, port))
+        except RuntimeError:  # the process is at its limit, or is exiting
+            self._look_up(endpoint, host, port)
 
-    def shut_down(self) -> None:
-        """End the operation that another worker waits in. In a forked child this does nothing, since it would reach the parent too."""
-        if self._process == os.getpid():
-            with contextlib.suppress(OSError):  # the socket is closed
-                self._socket.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        self._socket.close()
-
-    def _send_all(self, data: bytes) -> None:
-        left = memoryview(data)
-        while left:
-            left = left[self._when_ready(True, self._socket.send, left) :]
-
-    def _through_tls(self, operation: Callable[..., _T], *arguments: Any) -> _T:
-        """Return the result of a TLS operation, and move the records that the operation needs and produces."""
-        while True:
-            try:
-                result = operation(*arguments)
-            except ssl.SSLWantReadError:
-                self._send_all(self._outgoing.read())
-            except ssl.SSLError:
-                with contextlib.suppress(OSError):
-                    self._send_all(self._outgoing.read())  # the alert tells the node why
-                raise
-            else:
-                self._send_all(self._outgoing.read())
-                return result
-            received = self._when_ready(False, self._socket.recv, _TLS_CHUNK)
-            if received:
-                self._incoming.write(received)
-            else:
-                self._incoming.write_eof()
-
-    def _when_ready(self, writing: bool, operation: Callable[..., _T], *arguments: Any) -> _T:
-        """Return the result of an operation on the socket. A greenlet that a child has inherited fails before it touches the socket."""
-        end = _now() + self._timeout
-        while self._process == os.getpid():
-            try:
-                return operation(*arguments)
-            except BlockingIOError:
-                if not self._green:
-                    raise
-            left = end - _now()
-            if left <= 0:
-                raise socket.timeout("timed out")
-            self._green.wait_for_socket(self.fileno(), writing, left)
-        raise _forked()
-
-
-class _StreamReader(io.RawIOBase):
-    """The socket and the file from which http.client reads one response. Closing the file leaves the stream open."""
-
-    def __init__(self, stream: _Stream, received: bytes) -> None:
-        """received is the start of the response."""
-        self._stream, self._received = stream, received
-
-    def makefile(self, mode: str) -> io.BufferedReader:
-        return io.BufferedReader(self)
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        data = self._received[: len(buffer)] or self._stream.receive(len(buffer))
-        self._received = self._received[len(data) :]
-        buffer[: len(data)] = data
-        return len(data)
-
-
-# ---- _connections.py ----
-# Resolves the names of nodes, and keeps the connections to them.
-
-_Prepare = Callable[[], Optional[Mapping[str, Any]]]  # returns the body of a first attempt, or None to make no such attempt
-_FIRST_READ = 8192  # bytes of a response
-_SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
-
-# What all clients of the process know of the nodes, by endpoint.
-_failed: Dict[str, float] = {}  # when the last request failed
-_failed_addresses: Dict[str, float] = {}  # the same by IP address and port, since each address of a name is a node
-_disrupted: Dict[str, float] = {}  # long polls from before this time may be on dead connections, even if the node has recovered
-_addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
-_lookups: Dict[Tuple[int, str], _Event] = {}  # by process ID and endpoint; set when the lookup's thread is done
-
-
-class _OutOfDescriptors(Exception):
-    """An optional long poll was left out, so that the program keeps enough file descriptors."""
-
-
-class _Connection:
-    """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot."""
-
-    def __init__(self, stream: _Stream, address: str) -> None:
-        self.stream, self.address = stream, address
-        self.created = _now()
-        self.reusable = True
-        self.received: Optional[bytes] = None  # the start of the response to a request that was sent; None: no request is open
-
-    def send(self, verb: str, path: str, headers: Mapping[str, str], body: bytes) -> None:
-        """Send a request. The path and the headers must be ASCII without line breaks."""
-        fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-        head = f"{verb} {path} HTTP/1.1\r\n{fields}Accept-Encoding: identity\r\nContent-Length: {len(body)}\r\n\r\n"
-        self.stream.send(head.encode("ascii") + body)
-        self.received = b""
-
-    def receive(self) -> Optional[bytes]:
-        """Read the start of the response, and return the body if that is a complete and successful response."""
-        self.received = self.received or self.stream.receive(_FIRST_READ)
-        return _body_if_complete(self.received)
-
-    def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
-        """Return the status and the body of the response. The request is sent unless it is open already."""
-        self.stream.set_timeout(timeout)
-        if self.received is None:
-            self.send(verb, path, headers, body)
-        text = self.receive()
-        received, self.received = self.received or b"", None
-        if text is not None:
-            return 200, text
-        response = http.client.HTTPResponse(cast(socket.socket, _StreamReader(self.stream, received)), method=verb)
+    def _look_up(self, endpoint: str, host: str, port: int) -> None:
+        results = []
         try:
-            response.begin()
-            self.reusable = not response.will_close
-            return response.status, response.read()
-        finally:
-            response.close()
-
-    def close(self) -> None:
-        self.stream.close()
-
-
-class _FirstAttempt:
-    """The attempt that the multiplexer may make for a request. The request's own code takes its response, or continues it."""
-
-    def __init__(self, method: str, prepare: _Prepare, max_wait: float) -> None:
-        self.method = method
-        self.prepare: Optional[_Prepare] = prepare  # None once it was used
-        self.max_wait = max_wait  # seconds after which a worker thread waits for the response instead
-        self.endpoint = ""
-        self.sent = math.inf
-        self._handed_over: List[_Connection] = []  # has the connection of the open request, once the multiplexer has left it
-        self.response: Optional[Dict[str, Any]] = None  # after a success
-
-    def hand_over(self, connection: _Connection) -> None:
-        self._handed_over.append(connection)
-
-    def take_connection(self) -> Optional[_Connection]:
-        try:
-            return self._handed_over.pop()
-        except IndexError:
-            return None
-
-
-def _body_if_complete(received: bytes) -> Optional[bytes]:
-    """Return the body if the bytes are exactly one successful response that leaves the connection open.
-
-    That is the usual case, in which the header parser of http.client would take a sixth of a lock cycle's CPU time.
-    """
-    head, separator, body = received.partition(b"\r\n\r\n")
-    head = head.lower() + separator
-    if not separator or not head.startswith(b"http/1.1 200 ") or b"close" in head or b"transfer-encoding" in head:
-        return None
-    return body if b"\r\ncontent-length: %d\r\n" % len(body) in head else None
-
-
-class _IdleConnections:
-    """Connections that wait for their next request. The newest one is used first."""
-
-    def __init__(self) -> None:
-        self._entries: deque[Tuple[str, _Connection, float]] = deque()  # endpoint, connection, idle since
-
-    def take(self, endpoint: str) -> Optional[_Connection]:
-        """Return a connection to a node, and close those to other nodes."""
-        while True:
-            try:
-                at, connection, _ = self._entries.pop()
-            except IndexError:
-                return None
-            if at == endpoint:
-                return connection
-            connection.close()
-
-    def put(self, endpoint: str, connection: _Connection) -> None:
-        """Keep a connection, and close one that an earlier burst has left. Closing them all would hit the start of the next burst."""
-        now = _now()
-        self._entries.append((endpoint, connection, now))
-        try:
-            if len(self._entries) > _MAX_CHECKS and now - self._entries[0][2] > _SURPLUS_IDLE:
-                self._entries.popleft()[1].close()
-        except IndexError:
-            pass  # other threads have taken them
-
-    def close(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self._entries.pop()[1].close()
-
-
-class _Interrupter:
-    """Lets one worker thread end the request of another. Callers' threads may only set stopped."""
-
-    def __init__(self, stopped: _Event) -> None:
-        self.stopped = stopped  # once it is set, further requests are interrupted at their start
-        self.endpoint = ""  # of the last request
-        self.sent = 0.0  # when that was sent
-        self.was_sent = False  # a request has had a connection, so a node may have received it
-        self._lock = threading.RLock()
-        self._abort: Optional[Callable[[], None]] = None  # ends the request in progress
-
-    @contextlib.contextmanager
-    def attached(self, abort: Callable[[], None]) -> Iterator[None]:
-        """Let other threads interrupt a request, which then raises InterruptedError."""
-        self._abort = abort
-        if self.stopped.is_set:
-            self.interrupt()
-        try:
-            yield
-        finally:
-            with self._lock:
-                interrupted, self._abort = self._abort is None, None
-            if interrupted:
-                raise InterruptedError("the request was interrupted")
-
-    def interrupt(self) -> None:
-        with self._lock:
-            abort, self._abort = self._abort, None
-            if abort:
-                abort()
-
-
-def _look_up(endpoint: str, timeout: float) -> None:
-    """Ask the name server for the address of a node, for a limited time. Each lookup has a thread, since nothing can interrupt it."""
-    key, green = (os.getpid(), endpoint), _green()
-    resolve = _socket.getaddrinfo if green and not green.threads else socket.getaddrinfo
-
-    def ask(done: _Event) -> None:
-        try:
-            _addresses[endpoint] = resolve(_host_of(endpoint), int(endpoint.rpartition(":")[2]), 0, socket.SOCK_STREAM)
+            results = self._resolve(host, port, 0, socket.SOCK_STREAM)
         except (OSError, UnicodeError):
-            pass  # a known address stays
+            pass  # the known addresses stay
         finally:
-            done.set()
+            self._post(self._accept, endpoint, results, _now() + _LOOKUP_INTERVAL)
 
-    done = _lookups.get(key)
-    if not done or done.is_set:
-        done = _Event()
-        _start_thread(f"conch finds {endpoint}", ask, done)
-        _lookups[key] = done
-    done.wait(timeout)
-
-
-def _best_addresses(endpoint: str) -> List[Any]:
-    """Return the known addresses of an endpoint, ordered by their last failure, oldest first."""
-    return sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
-
-
-def _rotate_addresses(endpoint: str) -> str:
-    """Return the best address of an endpoint, or "" if none is known, and make the next connection go to another one."""
-    for best in _best_addresses(endpoint)[:1]:
-        _failed_addresses[_format_address(best[4])] = _now()
-        return _format_address(best[4])
-    return ""
+    def _accept(self, endpoint: str, results: Sequence[Any], next_lookup: float) -> None:
+        known = {address.target: address for address in self._found.get(endpoint, [])}
+        found = {target: known.get(target) or _Address(endpoint, family, target) for family, _, _, _, target in results}
+        self._found[endpoint], self._lookup_due[endpoint] = list((found or known).values()), next_lookup
 
 
 def _host_of(endpoint: str) -> str:
     return endpoint.rpartition(":")[0].strip("[]")
 
 
-def _format_address(address: Tuple[Any, ...]) -> str:
-    host, port = address[:2]
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+# ---- _cluster_url.py ----
+# The cluster URL, conch://[KEY][:TOKEN]@HOST[:PORT],HOST[:PORT]/CELL, which has all settings of a client. No error quotes it.
+
+_CLUSTER_NAME = "conch.invalid"  # a name in the certificate of every node, which a client with a cluster key verifies instead of the host
+_DEFAULT_PORT = 7654
+_MAX_URL_ADDRESSES = 64
+
+# The curve P-256 is y^2 = x^3 - 3x + b, modulo a prime.
+_CURVE_PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1
+_CURVE_B = 0x5AC635D8AA3A93E7B3EBBD55769886BC651D06B0CC53B0F63BCE3C3E27D2604B
+
+# The DER of a CA certificate, in hexadecimal. Its signature is a placeholder, because TLS does not verify the signature of a root.
+_ANCHOR_TEMPLATE = (
+    "308201193081ffa003020102020101300a06082a8648ce3d040302"  # version 3, serial number 1, ECDSA with SHA-256
+    "30193117301506035504030c0e436f6e636820{id}"  # the issuer
+    "3020170d3030303130313030303030305a180f39393939313233313233353935395a"  # valid from 2000 to 9999
+    "30193117301506035504030c0e436f6e636820{id}"  # the subject
+    "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}"  # the public key
+    "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff040403020106"  # a CA that signs certificates
+    "30110603551d0e040a0408{id}"  # the key identifier
+    "300a06082a8648ce3d0403020309003006020101020101"  # the signature
+)
+
+
+@dataclass(frozen=True)
+class _ClusterURL:
+    """The parts of a URL. A part that the URL lacks is empty."""
+
+    key: str  # the public key of the cluster's CA
+    token: str = field(repr=False)
+    endpoints: List[str]
+    cell: str
+
+
+def _is_url(endpoints: str) -> bool:
+    """Report whether a text is meant as a URL. Such a text may have a token, even if it is malformed."""
+    return "conch:/" in endpoints.lower() or "@" in endpoints or ":conch_" in endpoints
+
+
+def _parse_url(text: str, variable: str = "") -> _ClusterURL:
+    """Return the parts of a URL. variable is the environment variable that has the URL, if any."""
+
+    def invalid(cause: str) -> ConchError:
+        problem = f"invalid cluster URL: {cause}; copy the whole URL that conch access prints"
+        return ConchError("INVALID_ARGUMENT", f"{variable}: {problem}" if variable else problem)
+
+    text = text.strip(" \t\r\n\"'")
+    parts = _match(r"conch://(?:([^:@]*)(?::([^@]*))?@)?([^/]*)(?:/(.*))?", text)
+    if not parts:
+        raise invalid("it must start with conch://")
+    key, token, addresses, cell = parts.groups("")
+    if not addresses or _match(r"conch://(?:[\w-]{64}|[\w-]*:conch_)[^@]*", text):
+        raise invalid("it ends before the addresses of the nodes")
+    if key and not _is_cluster_key(key):
+        raise invalid("the cluster key is incomplete or mistyped")
+    if token and not _match("conch_[a-z2-7]{16}_[a-z2-7]{52}_[a-z2-7]{7}", token):
+        raise invalid("the access token is incomplete or mistyped")
+    if addresses.count(",") >= _MAX_URL_ADDRESSES:
+        raise invalid(f"it must have at most {_MAX_URL_ADDRESSES} addresses")
+    endpoints = []
+    for number, address in enumerate(addresses.split(","), 1):
+        found = _match(r"(\[[0-9A-Fa-f:.]{2,45}\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)(?::([1-9][0-9]{0,4}))?", address)
+        if not found or int(found[2] or 0) > 65535:
+            raise invalid(f"address {number} must be HOST or HOST:PORT")
+        endpoints.append(f"{found[1]}:{found[2] or _DEFAULT_PORT}")
+    if cell and not _match("[a-z0-9][a-z0-9-]{0,62}", cell):
+        raise invalid("the cell must be 1 to 63 lower-case letters, digits and hyphens")
+    return _ClusterURL(key, token, list(dict.fromkeys(endpoints)), cell)
+
+
+def _match(pattern: str, text: str) -> Optional[re.Match[str]]:
+    return re.fullmatch(pattern, text, re.ASCII | re.DOTALL)
+
+
+def _curve_point(key: str) -> bytes:
+    return base64.urlsafe_b64decode(key + "==")
+
+
+def _is_cluster_key(key: str) -> bool:
+    """Report whether a text is a point on the curve. A mistyped key almost never is one."""
+    if not _match(r"[\w-]{85}[AQgw]", key):
+        return False
+    x, y = divmod(int.from_bytes(_curve_point(key), "big"), 1 << 256)
+    return max(x, y) < _CURVE_PRIME and (x**3 - 3 * x + _CURVE_B - y**2) % _CURVE_PRIME == 0
+
+
+def _trust_anchor(key: str) -> bytes:
+    """Return the CA certificate for a cluster key, as DER."""
+    return bytes.fromhex(_ANCHOR_TEMPLATE.format(id=key[:8].encode().hex(), key=_curve_point(key).hex()))
+
+
+# ---- _credentials.py ----
+# The access token and the TLS settings of a client.
+
+_MAX_TLS_CONTEXTS = 8
+_PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
+_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
+_TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
+_WRONG_KEY = (
+    "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "
+    "or the cluster secret was rotated; get a new URL with conch access"
+)
+
+_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the cluster key, the contents of their files, and their use
+
+
+class _Credentials:
+    """Takes each setting from the client's argument, or else from the URL, or else from the environment.
+
+    Files are read for each connection, since they are renewed. While a file is empty, missing or invalid, its last usable contents apply.
+    """
+
+    def __init__(self, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, url: Optional[_ClusterURL]) -> None:
+        self._token, self._tls, self._has_url = token or (url.token if url else ""), tls, url is not None
+        self.cluster_key = url.key if url and not tls else ""
+        self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
+        self._directory = _working_directory()  # of relative paths, even if the program leaves it
+        self._last_token = ""
+        self._last_tls: Dict[bool, ssl.SSLContext] = {}  # by whether it is for a standby
+        if self._token and not re.fullmatch("[!-~]+", self._token):
+            raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
+        self.tls()  # a file that is missing or invalid at the start is an error
+        self.token()
+
+    def token(self) -> str:
+        if self._token:
+            return self._token
+        try:
+            self._last_token = self._read_token() or self._last_token
+        except (OSError, ValueError):
+            if not self._last_token:
+                raise
+        return self._last_token
+
+    def uses_tls(self) -> bool:
+        return bool(self._tls or self._has_url or self._last_tls or os.environ.get("CONCH_CACERT") or os.environ.get("CONCH_CERT"))
+
+    def may_send_token(self, host: str) -> bool:
+        return self.uses_tls() or self._insecure or _is_loopback(host)
+
+    def server_name(self, host: str) -> str:
+        """Return the name that the certificate of the node at a host must have."""
+        return _CLUSTER_NAME if self.cluster_key else host
+
+    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
+        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
+        if self._tls or not self.uses_tls():
+            return self._tls
+        try:
+            self._last_tls[standby] = self._read_tls(standby)
+        except (OSError, ValueError):
+            if not self._last_tls:
+                raise
+        return self._last_tls.get(standby) or self._last_tls[not standby]
+
+    def _read(self, variable: str) -> Optional[bytes]:
+        """Return the contents of the file that a variable names, if it is set."""
+        name = os.environ.get(variable)
+        if not name:
+            return None
+        try:
+            with open(self._path(variable), "rb", buffering=0) as f:
+                return f.read()
+        except OSError:
+            if not _SECRET.search(name):
+                raise
+        # Inside the except clause, the OSError with the secret would become the context of this error.
+        raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
+
+    def _path(self, variable: str) -> str:
+        return os.path.join(self._directory, os.environ.get(variable, ""))
+
+    def _read_token(self) -> str:
+        """Return the token in the credential file. Other contents are never sent, because the path may have come to mean another file."""
+        token = (self._read("CONCH_CREDENTIAL_FILE") or b"").decode("utf-8-sig", "replace").strip()
+        if token and not _TOKEN_FORM.fullmatch(token):
+            advice = "" if token.isascii() else ": it must be text in UTF-8"
+            raise ValueError(f"{os.environ.get('CONCH_CREDENTIAL_FILE')} contains neither an access token nor a JWT{advice}")
+        return token
+
+    def _read_tls(self, standby: bool) -> ssl.SSLContext:
+        """Return the context for the cluster key and the files. Unchanged files are parsed once."""
+        # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
+        key_variable = "CONCH_TLS_KEY" if os.environ.get("CONCH_TLS_KEY") else "CONCH_KEY"
+        authorities = None if self.cluster_key else self._read("CONCH_CACERT")
+        certificate = self._read("CONCH_CERT")
+        key = None if certificate is None else self._read(key_variable)
+        contents = self.cluster_key, authorities, certificate, key, standby
+        context = _tls_contexts.get(contents)
+        if not context:
+            context = self._new_tls_context(authorities)
+            if certificate is not None:
+                _load_certificate(context, self._path("CONCH_CERT"), None if key is None else self._path(key_variable))
+            if standby:  # a node gives such a handshake the lowest priority
+                context.set_alpn_protocols(["http/1.1", "conch-standby"])
+            if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
+                _tls_contexts.clear()
+            _tls_contexts[contents] = context
+        return context
+
+    def _new_tls_context(self, authorities: Optional[bytes]) -> ssl.SSLContext:
+        text = None if authorities is None else authorities.decode("ascii", "ignore")  # a byte-order mark would hide the first certificate
+        if text == "":  # ssl would take that for the system's CAs
+            raise ValueError(f"{os.environ.get('CONCH_CACERT')} is empty: CONCH_CACERT must name a file with CA certificates")
+        context = ssl.create_default_context(cadata=_trust_anchor(self.cluster_key) if self.cluster_key else text)
+        # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.verify_flags |= _PARTIAL_CHAIN  # an issuing CA is trusted without its root
+        return context
+
+
+def _load_certificate(context: ssl.SSLContext, certificate: str, key: Optional[str]) -> None:
+    try:
+        context.load_cert_chain(certificate, key)
+    except ssl.SSLError as e:
+        raise ValueError(f"{certificate} with the key {key}: PEM in UTF-8 is needed, without a byte-order mark: {e}") from e
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:  # it was deleted
+        return ""
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+# ---- _config.py ----
+# Reads the settings of a client from its arguments and the environment.
+
+_Endpoints = Union[str, Iterable[str], None]
+
+
+class _Settings:
+    """Where a client connects, and as whom. An argument overrides the URL, and the URL overrides the other variables."""
+
+    def __init__(self, given: _Endpoints, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, cell: Optional[str]) -> None:
+        url, listed = _choose_url(_join_endpoints(given))
+        self.endpoints = url.endpoints if url and not listed else _read_endpoints(listed or "127.0.0.1:7654")
+        self.variable = "CONCH_URL" if url else "CONCH_ENDPOINTS"  # in which an error suggests checking the addresses
+        self.cell = cell or (url and url.cell) or os.environ.get("CONCH_CELL", "").strip()
+        self.cluster = frozenset(self.endpoints), self.cell or "default"  # clients that are equal in this share their fencing tokens
+        self.credentials = _Credentials(token, tls, insecure, url)
+        if not self.credentials.uses_tls() and "https://" in listed.lower():
+            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
+
+
+def _join_endpoints(given: _Endpoints) -> str:
+    if isinstance(given, str):
+        return given
+    listed = list(given or ())
+    for endpoint in listed:
+        if not isinstance(endpoint, str):
+            raise TypeError(f"endpoints contains a {type(endpoint).__name__}, so it is not a list of strings such as 'host:port'")
+    return ",".join(listed)
+
+
+def _choose_url(argument: str) -> Tuple[Optional[_ClusterURL], str]:
+    """Return the URL that applies, if any, and the plain endpoints that replace its addresses, if any."""
+    if _is_url(argument):
+        return _parse_url(argument), ""
+    text, listed = os.environ.get("CONCH_URL", "").strip(), os.environ.get("CONCH_ENDPOINTS", "")
+    url = _parse_url(text, "CONCH_URL") if text else None
+    if argument and url:
+        return url, argument
+    other = _parse_url(listed, "CONCH_ENDPOINTS") if _is_url(listed) else None
+    if not url:
+        return other, argument or ("" if other else listed)
+    if listed.strip():
+        endpoints = other.endpoints if other else _read_endpoints(listed)
+        if not {e.lower() for e in endpoints} & {e.lower() for e in url.endpoints}:
+            raise ConchError("INVALID_ARGUMENT", "CONCH_URL and CONCH_ENDPOINTS have no address in common: unset one of them")
+    return url, ""
+
+
+def _read_endpoints(text: str) -> List[str]:
+    """Read a list of host:port in all forms that the conch command accepts."""
+    parts = [p.strip() for p in re.split("[,;]", text.strip().strip("\"'"))]
+    if len(parts) > 1 and not parts[-1]:
+        parts.pop()
+    endpoints = []
+    for part in parts:
+        for one in part.split() or [part]:
+            found = re.fullmatch(r"(?i:https?://(.+?)/?)|(.+)", one.strip("\"'"))
+            endpoint = (found and (found[1] or found[2])) or ""
+            port = re.fullmatch(r"(?:\[[^]]+\]|[^][:/\s]+):(\d{1,5})", endpoint)
+            if not port or not 0 < int(port[1]) < 65536:
+                raise ConchError("INVALID_ARGUMENT", f"endpoint {one!r}: want host:port")
+            endpoints.append(endpoint)
+    return endpoints
+
+
+# ---- _websocket.py ----
+# The WebSocket (RFC 6455) that carries the stream through an HTTP proxy.
+
+_BINARY_FRAME, _CLOSE_FRAME, _PING_FRAME, _PONG_FRAME = 2, 8, 9, 10
+_MAX_SENT_FRAME = 32 << 10  # bytes; some proxies limit the size of a frame
+_MAX_RECEIVED_FRAME = 16 << 20
+_MAX_HTTP_HEADER = 64 << 10
+
+
+class _UpgradeRefused(OSError):
+    """A proxy has responded to the request for a WebSocket with another status than 101."""
+
+
+class _WebSocket:
+    """Converts between a byte stream and frames. It does no I/O: the caller sends what it finds in output."""
+
+    def __init__(self, endpoint: str) -> None:
+        host, _, port = endpoint.rpartition(":")
+        headers = {
+            "Host": endpoint if endpoint.isascii() else f"{host.encode('idna').decode()}:{port}",
+            "Upgrade": "websocket",
+            "Connection": "Upgrade",
+            "Sec-WebSocket-Version": "13",
+            "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
+        }
+        lines = ["GET /stream HTTP/1.1", *[f"{name}: {value}" for name, value in headers.items()], "", ""]
+        self.output = bytearray("\r\n".join(lines).encode())
+        self.is_open = False  # the proxy has accepted the upgrade
+        self._input = bytearray()
+
+    def wrap(self, data: bytes) -> None:
+        for i in range(0, len(data), _MAX_SENT_FRAME):
+            self._add_frame(_BINARY_FRAME, data[i : i + _MAX_SENT_FRAME])
+
+    def unwrap(self, received: bytes) -> bytes:
+        """Return the part of the stream that the received bytes complete."""
+        data = self._input
+        parts: list[bytearray] = []
+        data += received
+        if not self.is_open:
+            self._read_upgrade()
+        while self.is_open and len(data) >= 2:
+            kind, size = data[0] & 15, data[1] & 127
+            start = 2 + {126: 2, 127: 8}.get(size, 0)
+            end = start + (int.from_bytes(data[2:start], "big") if start > 2 else size)
+            if end > _MAX_RECEIVED_FRAME:
+                raise OSError("the proxy has sent an oversized WebSocket frame")
+            if len(data) < end:
+                break
+            if kind == _CLOSE_FRAME:
+                if parts:  # they may say why, and the end of the connection follows
+                    break
+                raise ConnectionResetError("the WebSocket was closed")
+            if kind == _PING_FRAME:
+                self._add_frame(_PONG_FRAME, bytes(data[start:end][:125]))
+            elif kind < _CLOSE_FRAME:
+                parts.append(data[start:end])
+            del data[:end]
+        return b"".join(parts)
+
+    def _read_upgrade(self) -> None:
+        end = self._input.find(b"\r\n\r\n")
+        if end < 0 and len(self._input) < _MAX_HTTP_HEADER:
+            return
+        found = re.match(rb"HTTP/1\.\d (\d{3})", self._input)
+        status = found[1].decode() if found else "no HTTP status"
+        if status in ("502", "503", "504"):
+            raise _UpgradeRefused(f"an HTTP proxy responds with {status}, so it reaches no node")
+        if status != "101" or end < 0:
+            remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later"
+            raise _UpgradeRefused(f"an HTTP server responds with {status}: {remedy}")
+        del self._input[: end + 4]
+        self.is_open = True
+
+    def _add_frame(self, kind: int, payload: bytes) -> None:
+        size, mask = len(payload), os.urandom(4)
+        masked = int.from_bytes(payload, "big") ^ int.from_bytes((mask * (size // 4 + 1))[:size], "big")
+        self.output += bytes((128 | kind, 128 | min(size, 126)))  # the final frame of a message, with a mask
+        if size >= 126:
+            self.output += size.to_bytes(2, "big")
+        self.output += mask + masked.to_bytes(size, "big")
+
+
+# ---- _link.py ----
+# One connection to a node: TCP, perhaps TLS, perhaps a WebSocket, and a DRPC stream inside. Only the engine's thread uses a link.
+#
+# The socket never blocks, and is not patched by gevent or eventlet. TLS works on memory buffers, because wrap_socket would return a
+# patched socket again.
+
+_HELLO_ID, _PROBE_ID, _AUTHENTICATE_ID, _FIRST_TASK_ID = 1, 2, 3, 4  # the IDs of requests
+_INVOKE_PACKET, _MESSAGE_PACKET, _ERROR_PACKET = 1, 2, 3  # the kinds of DRPC packets
+_MAX_BATCH, _MAX_BATCH_BYTES = 1024, 128 << 10  # of the requests in one message; a larger request travels alone
+_MAX_RECEIVED_PACKET = 16 << 20
+_READ_SIZE = 64 << 10
+_CONNECTING = errno.EINPROGRESS, getattr(errno, "WSAEWOULDBLOCK", errno.EINPROGRESS)
+_PROBE_REQUEST = _encode("Request", {"id": _PROBE_ID, "whoAmI": {}})
+
+
+class _HTTPResponse(OSError):
+    """An HTTP server has responded to the greeting of DRPC."""
+
+
+class _Link:
+    """Its methods raise OSError or ValueError if the connection is broken, and ConchError if the node has said why."""
+
+    def __init__(self, address: _Address, credentials: _Credentials, cell: str, standby: bool) -> None:
+        self.address, self.is_standby = address, standby
+        self.token, self.tls_context = credentials.token(), credentials.tls(standby)
+        if self.token and not credentials.may_send_token(address.host):
+            raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {address.endpoint} without TLS: set CONCH_CACERT")
+
+        # What the node has said.
+        self.node = ""  # its name; empty until it has accepted Hello
+        self.life = 0  # changes when the cell is restored or rebuilt; 0: unknown
+        self.heard = -math.inf  # when a part of the stream last arrived
+        self.credential_expires = math.inf
+        self.credential_expires_soon = False
+        self.authenticate_at = math.inf
+
+        # The probe, which is a linearizable read. Nothing else judges a node.
+        self.asked: Optional[float] = None  # since when an answer is awaited
+        self.probe_sent = -math.inf
+        self.probe_again_at = math.inf  # after the node has rejected the probe
+        self.answered: Optional[float] = None  # when a probe last succeeded
+        self.latency = 0.0  # of that probe, unless it was the first
+        self.transfer_until = -math.inf  # until then, a large message may delay the probe
+
+        self.is_closed = False
+        self.has_delivered = False  # requests may have reached the node
+        self._requests: deque[bytes] = deque()
+        self._packets_sent = 0
+        self._plaintext, self._unsent = bytearray(), bytearray()  # the output before and after TLS
+        self._received, self._packet = bytearray(), bytearray()  # the frames of the input, and the payloads of an incomplete packet
+        self._is_connected, self._is_secure = False, self.tls_context is None
+        self._websocket = _WebSocket(address.endpoint) if address.is_http_proxy else None
+        self._tls: Optional[ssl.SSLObject] = None
+        if self.tls_context:
+            self._tls_input, self._tls_output = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self._tls = self.tls_context.wrap_bio(self._tls_input, self._tls_output, server_hostname=credentials.server_name(address.host))
+            self._decrypt(self._tls, b"")
+        hello = {"cell": cell, "client": "conch-python", "credential": self.token}
+        self.send(_encode("Request", {"id": _HELLO_ID, "hello": hello}))
+        self.probe()
+        self._socket = _connect(address)
+        self.descriptor = self._socket.fileno()
+
+    def send(self, request: bytes) -> None:
+        """Queue an encoded Request for the next call of flush."""
+        self._requests.append(request)
+
+    def probe(self) -> None:
+        """Ask whether the node has a quorum, unless an answer is awaited already."""
+        if self.asked is None:
+            self.asked = _now()
+            self.repeat_probe()
+
+    def repeat_probe(self) -> None:
+        self.probe_sent, self.probe_again_at = _now(), math.inf
+        self.send(_PROBE_REQUEST)
+
+    def authenticate(self, cell: str, token: str) -> None:
+        """Replace the token of the stream. The response tells its lifetime."""
+        self.token = token
+        self.send(_encode("Request", {"id": _AUTHENTICATE_ID, "authenticate": {"cell": cell, "credential": token}}))
+
+    def may_deliver(self) -> bool:
+        """Report whether a request that was sent on this link may have reached the node, or still may."""
+        return self.has_delivered or not self.is_closed
+
+    def wants_to_write(self) -> bool:
+        return bool(self._unsent) or not self._is_connected
+
+    def close(self) -> None:
+        """Close the socket. That does not end the connection for another process that has it, so a forked child may do it."""
+        self.is_closed = True
+        self._socket.close()
+        self._tls = self._websocket = None
+        for buffer in self._requests, self._plaintext, self._unsent, self._received, self._packet:
+            buffer.clear()
+
+    def flush(self) -> None:
+        """Write as much as the socket takes."""
+        if not self._is_connected:
+            return
+        if self._is_secure:
+            self._frame_requests()
+            if self._tls and self._plaintext:
+                self._tls.write(self._plaintext)
+                self._unsent += self._tls_output.read()
+            else:
+                self._unsent += self._plaintext
+            self._plaintext.clear()
+        if self._unsent:
+            try:
+                del self._unsent[: self._socket.send(self._unsent)]
+            except (BlockingIOError, BrokenPipeError, ConnectionResetError):
+                pass  # receive notices the end, after the node's reason for it
+
+    def _frame_requests(self) -> None:
+        requests, websocket = self._requests, self._websocket
+        while requests and (not websocket or websocket.is_open):
+            batch = [requests.popleft()]
+            size = len(batch[0])
+            while requests and len(batch) < _MAX_BATCH and size + len(requests[0]) <= _MAX_BATCH_BYTES:
+                size += len(requests[0])
+                batch.append(requests.popleft())
+            data = b""
+            if not self._packets_sent:
+                data = (b"" if websocket else b"DRPC!!!1") + self._frame(_INVOKE_PACKET, b"/conch.v1.Conch/Stream")
+            data += self._frame(_MESSAGE_PACKET, _encode("ClientFrames", {"requests": batch}))
+            self.has_delivered = True
+            (websocket.wrap if websocket else self._plaintext.extend)(data)
+        if websocket:
+            self._plaintext += websocket.output
+            websocket.output.clear()
+
+    def _frame(self, kind: int, payload: bytes) -> bytes:
+        """Return a packet of the only stream, in one frame."""
+        self._packets_sent += 1
+        return bytes((kind << 1 | 1, 1)) + _varint(self._packets_sent) + _varint(len(payload)) + payload
+
+    def receive(self) -> Iterator[_Message]:
+        """Yield the responses that have arrived. Call it when the socket is ready."""
+        if not self._is_connected:
+            code = self._socket.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR)
+            if code:
+                raise OSError(code, os.strerror(code))
+            self._is_connected = True
+        try:
+            data = self._socket.recv(_READ_SIZE)
+        except BlockingIOError:
+            return
+        if not data:
+            raise ConnectionResetError("connection closed")
+        if self._tls:
+            data = self._decrypt(self._tls, data)
+        if self._websocket:
+            data = self._websocket.unwrap(data)
+        if not data:
+            return
+        if self.heard == -math.inf and data.startswith((b"H", b"<")):  # some servers send only the page to a client without HTTP
+            self.has_delivered = False
+            raise _HTTPResponse("the endpoint speaks only HTTP")
+        self.heard = _now()
+        self._received += data
+        while packet := self._next_packet():
+            yield from _decode("ServerFrames", packet).get("responses", ())
+        if self._received or self._packet:
+            self.transfer_until = max(self.transfer_until, self.heard + 1)
+
+    def _next_packet(self) -> bytes:
+        """Return the next complete message that is not empty, if there is one."""
+        data = self._received
+        while data:
+            try:
+                size, start = _read_varint(data, _read_varint(data, 2)[1])  # the IDs of the stream and the packet come first
+            except IndexError:
+                break
+            if len(self._packet) + size > _MAX_RECEIVED_PACKET:
+                raise ValueError("the response is not of Conch")
+            if len(data) < start + size:
+                break
+            flags = data[0]
+            if not flags & 128:  # a control frame may be ignored
+                self._packet += data[start : start + size]
+            del data[: start + size]
+            if flags & 129 == 1:  # the last frame of a packet
+                packet, self._packet = bytes(self._packet), bytearray()
+                if flags >> 1 != _MESSAGE_PACKET:
+                    raise _stream_error(flags >> 1, packet)
+                if packet:
+                    return packet
+        return b""
+
+    def _decrypt(self, tls: ssl.SSLObject, received: bytes) -> bytes:
+        self._tls_input.write(received)
+        parts = []
+        try:
+            if not self._is_secure:
+                tls.do_handshake()
+                self._is_secure = True
+            while (self._tls_input.pending or tls.pending()) and (part := tls.read(_READ_SIZE)):
+                parts.append(part)
+        except (ssl.SSLWantReadError, ssl.SSLZeroReturnError):  # the end of TCP follows the end of TLS
+            pass
+        except ssl.SSLError:
+            if self._is_connected:
+                with contextlib.suppress(OSError):
+                    self._socket.send(self._tls_output.read())  # the alert tells the node why
+            raise
+        self._unsent += self._tls_output.read()
+        return b"".join(parts)
+
+
+def _connect(address: _Address) -> _socket.socket:
+    """Return a socket that has begun to connect."""
+    connection = _socket.socket(address.family, _socket.SOCK_STREAM)
+    try:
+        connection.setblocking(False)
+        connection.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
+        code = connection.connect_ex(address.target)
+        if code and code not in _CONNECTING:
+            raise OSError(code, os.strerror(code))
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+def _stream_error(kind: int, payload: bytes) -> Exception:
+    """Return the error for a packet that ends the stream. The payload of an error has its code in 8 bytes, and then its message."""
+    number = int.from_bytes(payload[:8], "big")
+    if kind != _ERROR_PACKET or not number:
+        return ConnectionResetError(payload[8:208].decode(errors="replace") or "connection closed")
+    return ConchError(_ENUMS["Code"].get(number, "UNAVAILABLE"), payload[8:].decode(errors="replace"))
 
 
 # ---- _messages.py ----
-# Converts between Python values and the JSON of requests and responses.
+# Converts the messages of the cluster to the values and errors that callers get.
 
-_JSON = json.JSONEncoder(ensure_ascii=False)  # json.dumps would create one for each request
+_TRANSIENT = {"UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"}  # the codes after which a request is sent again
+_DETAILS = {  # the names in ConchError.details, which are those of the HTTP API
+    "holder": "holder", "token": "token", "position": "position", "holderLabels": "holder_labels", "retryAfterMs": "retry_after_ms",
+    "revision": "revision", "leaderEndpoint": "leader_endpoint", "endpoints": "endpoints",
+}
+_STOPPING_DETAILS = {"session": "session", "token": "token", "remainingMs": "remaining_ms", "lastHeardMs": "last_heard_ms"}
 
 
 @dataclass(frozen=True)
@@ -924,48 +1580,27 @@ class Candidate:
     labels: Mapping[str, str]
 
 
-def _encode(body: Mapping[str, Any]) -> bytes:
-    return _utf8(_JSON.encode(body))
-
-
-def _in_cell(path: str, cell: str) -> str:
-    """Return a path with the parameter for a cell; none is needed for the first one."""
-    return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
-
-
-def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
-    """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
-    try:
-        answer = json.loads(text.decode())
-    except ValueError:
-        return None
-    return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
-
-
-def _is_cut_short(status: int, text: bytes) -> bool:
-    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
-    start = text.lstrip()[:1]
-    return start == b"{" or (status == 200 and not start)
-
-
 def _lossy_value(message: Mapping[str, Any]) -> str:
     """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
-    return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
+    value: bytes = message.get("value", b"")
+    return value.decode(errors="replace")
 
 
-def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
-    """Convert the error HELD from its form within a response to the form of an HTTP error."""
-    details = {field: error[field] for field in ("code", "message", "definite") if field in error}
-    details.update({field: int(error[field]) for field in ("holder", "token", "position", "revision") if field in error})
+def _error_of(error: Mapping[str, Any]) -> ConchError:
+    """Convert the message Error."""
+    details = {"code": error.get("code", "INTERNAL"), "message": error.get("message", ""), "definite": error.get("definite", False)}
+    details.update({name: error[field] for field, name in _DETAILS.items() if field in error})
     if "sinceUnixMs" in error:
-        details["since"] = _format_time(int(error["sinceUnixMs"]))
-    if "holderLabels" in error:
-        details["holder_labels"] = error["holderLabels"]
+        details["since"] = _format_time(error["sinceUnixMs"])
     if "stopping" in error:
-        names = {"session": "session", "token": "token", "remaining_ms": "remainingMs", "last_heard_ms": "lastHeardMs"}
-        numbers = {name: int(error["stopping"].get(field, 0)) for name, field in names.items()}
+        numbers = {name: error["stopping"].get(field, 0) for field, name in _STOPPING_DETAILS.items()}
         details["stopping"] = {**numbers, "labels": error["stopping"]["labels"]} if "labels" in error["stopping"] else numbers
-    return details
+    return ConchError(details["code"], details["message"], details)
+
+
+def _is_transient(error: ConchError) -> bool:
+    """Report whether a retry may succeed. NOT_ENABLED with a time means that the cluster is starting."""
+    return error.code in _TRANSIENT or (error.code == "NOT_ENABLED" and "retry_after_ms" in error.details)
 
 
 def _describe_rejection(details: Mapping[str, Any]) -> str:
@@ -982,10 +1617,6 @@ def _describe_rejection(details: Mapping[str, Any]) -> str:
     return text
 
 
-def _path(kind: str, name: str) -> str:
-    return f"/{kind}/{quote(_utf8(name), safe='').replace('.', '%2E')}"
-
-
 def _utf8(text: str) -> bytes:
     """Encode text. That of a file's name may have bytes in it that are none."""
     if not isinstance(text, str):
@@ -996,20 +1627,881 @@ def _utf8(text: str) -> bytes:
         raise ConchError("INVALID_ARGUMENT", f"{text[max(0, e.start - 50) : e.end]!r} is not text in UTF-8") from None
 
 
-def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
-    if found and "valueBase64" in found[0]:
-        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text")
-    return found[0].get("value", "") if found else None
-
-
-def _read_or_missing(request: Callable[..., Any], *arguments: Any) -> Any:
-    """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
+def _text_of(name: str, value: Optional[bytes]) -> Optional[str]:
     try:
-        return request(*arguments)
-    except ConchError as e:
-        if e.code != "NOT_FOUND":
+        return None if value is None else value.decode()
+    except UnicodeDecodeError:
+        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text") from None
+
+
+# ---- _renewals.py ----
+# The keep-alives of a client. The number of a keep-alive is its time of sending, so an acknowledgement gives the deadline.
+
+_MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
+
+
+class _Renewable(Protocol):
+    """A session that is open."""
+
+    id: int
+    ttl: float
+    acknowledged: float  # when the newest acknowledged keep-alive, or else the request that opened the session, was sent
+
+    def is_known_to(self, link: _Link) -> bool: ...
+
+    def on_alive(self, sent: float) -> None: ...
+
+    def on_claim_event(self, event: _Message) -> None: ...
+
+    def on_session_end(self, event: _Message) -> None: ...
+
+
+class _Group:
+    """The sessions of one TTL. They are renewed together after a third of the TTL, and again after a sixth if that is unacknowledged."""
+
+    def __init__(self, ttl: float, now: float) -> None:
+        self.sessions: Dict[_Renewable, bytes] = {}  # with the encoded ID
+        self.round_began = now
+        self.due = now + ttl / 3
+
+
+class _Renewals:
+    """The open sessions of a client, which also get their events from here."""
+
+    def __init__(self) -> None:
+        self.sessions: Dict[int, _Renewable] = {}  # by ID
+        self.deadline = math.inf  # no held lock expires before this
+        self._groups: Dict[float, _Group] = {}  # by TTL
+        self._urgent: Dict[_Renewable, None] = {}
+        self._is_lasting = False  # a keep-alive was acknowledged; short holds never get that far
+
+    def shortest_ttl(self) -> float:
+        return min([ttl for ttl, group in self._groups.items() if group.sessions], default=math.inf)
+
+    def first_deadline(self) -> float:
+        return self.deadline
+
+    def wants_standby(self) -> bool:
+        return self._is_lasting
+
+    def add(self, session: _Renewable, now: float) -> None:
+        former = self.sessions.get(session.id)
+        if former:  # a cluster that was rebuilt reuses IDs
+            self.remove(former)
+            former.on_session_end({})
+        self.sessions[session.id] = session
+        group = self._groups.get(session.ttl) or self._groups.setdefault(session.ttl, _Group(session.ttl, now))
+        group.sessions[session] = b""
+
+    def remove(self, session: _Renewable) -> None:
+        if self.sessions.get(session.id) is session:
+            del self.sessions[session.id], self._groups[session.ttl].sessions[session]
+            self._urgent.pop(session, None)
+            self._is_lasting = self._is_lasting and bool(self.sessions)
+
+    def renew_soon(self, session: _Renewable) -> None:
+        self._urgent[session] = None
+
+    def renew_all(self, link: _Link, now: float, min_age: float = 0) -> None:
+        """Start a round for each TTL, unless its last round began less than this part of the TTL ago."""
+        for ttl, group in self._groups.items():
+            if now - group.round_began >= min_age * ttl:
+                group.round_began, group.due = now, now + ttl / 6
+                self._send(link, group.sessions, now)
+
+    def tick(self, link: Optional[_Link], now: float) -> float:
+        """Send the keep-alives that are due, and return when the next ones are. A new link starts with a round of its own."""
+        if link and self._urgent:
+            urgent, self._urgent = self._urgent, {}
+            self._send(link, urgent, now)
+        due = math.inf
+        for ttl, group in list(self._groups.items()):
+            if now >= group.due:
+                if not group.sessions:
+                    del self._groups[ttl]
+                    continue
+                if now >= group.round_began + ttl / 3:
+                    group.round_began, group.due = now, now + ttl / 6
+                else:
+                    group.due = group.round_began + ttl / 3
+                if link:  # a node loses the keep-alives that it has forwarded to a leader which then fails
+                    self._send(link, [s for s in group.sessions if s.acknowledged < group.round_began - 0.001], now)
+            due = min(due, group.due)
+        return due
+
+    def _send(self, link: _Link, sessions: Iterable[_Renewable], now: float) -> None:
+        number = _encode("KeepAlive", {"number": max(1, int(now * 1000))})
+        entries: List[bytes] = []
+        for session in sessions:
+            if session.is_known_to(link):
+                ids = self._groups[session.ttl].sessions
+                ids[session] = ids[session] or _encode("KeepAlive", {"session": session.id})
+                entries.append(ids[session] + number)  # protobuf merges the two parts
+        for i in range(0, len(entries), _MAX_KEEP_ALIVES):
+            link.send(_encode("Request", {"keepAlive": {"sessions": entries[i : i + _MAX_KEEP_ALIVES]}}))
+        if entries:
+            link.probe()
+
+    def deliver_event(self, link: _Link, response: _Message) -> None:
+        for alive in response.get("alive", {}).get("sessions", ()):
+            session = self.sessions.get(alive.get("session", 0))
+            if session and session.is_known_to(link):
+                self._is_lasting = True
+                session.on_alive(alive.get("number", 0) / 1000)
+        event = response.get("claim") or response.get("sessionEnded") or {}
+        session = self.sessions.get(event.get("session", 0))
+        if session and session.is_known_to(link):
+            (session.on_claim_event if "claim" in response else session.on_session_end)(event)
+
+
+# ---- _workers.py ----
+# The threads for what the engine must not do itself: logging, the user's callbacks, and other work that may block.
+#
+# If gevent or eventlet has patched threads, the workers are greenlets in the library's event loop, because the user's code expects that.
+
+_EXIT_TIMEOUT = 5.0  # seconds for which a normal exit of the interpreter waits for work in the background
+_MAX_CALLBACK_THREADS = 32
+_MAX_LOG_RECORDS = 10_000  # that wait for a slow handler; further records are dropped
+
+
+def _start_native_thread(function: Callable[..., object], *arguments: object) -> bool:
+    """Start a thread without taking a mutex. False: the process is at its limit, or is exiting."""
+    if sys.is_finalizing():
+        return False
+    start = _unpatched("_thread", "start_new_thread")
+    try:
+        start(function, arguments)
+    except RuntimeError as e:
+        if e.__traceback__ and e.__traceback__.tb_next:  # a signal handler has raised it
             raise
-        return e.details
+        return False
+    return True
+
+
+class _Job(Generic[_T]):
+    _value: _T
+
+    def __init__(self, work: Callable[[], _T]) -> None:
+        self._work = work
+        self._error: Optional[BaseException] = None
+        self.done = _Event()
+
+    def run(self) -> None:
+        try:
+            self._value = self._work()
+        except BaseException as e:
+            self._error = e
+        del self._work
+        self.done.set()
+
+    async def result(self, blocking: bool) -> _T:
+        await _wait_for((self.done,), None, blocking)
+        if self._error:
+            raise self._error
+        return self._value
+
+
+class _Pool:
+    """Runs jobs in order, on a limited number of threads, which end when there is no work."""
+
+    def __init__(self, size: int, start_worker: Callable[[Callable[[], None]], bool]) -> None:
+        self._start_worker = start_worker
+        self._slots = [None] * size  # only workers take and return slots
+        self._queue: deque[_Job[Any]] = deque()
+        self._newest_worker_runs = [True]  # until it does, a burst of jobs starts no further worker
+        self.last: Optional[_Job[Any]] = None
+
+    def queued(self) -> int:
+        return len(self._queue)
+
+    def submit(self, work: Callable[[], _T]) -> _Job[_T]:
+        """Queue a job. If the process can start no thread, the job runs in the calling thread."""
+        job = _Job(work)
+        self._queue.append(job)
+        self.last = job
+        self._add_worker()
+        return job
+
+    def _add_worker(self) -> None:
+        if self._slots and self._newest_worker_runs[0]:
+            runs = [False]
+            if self._start_worker(functools.partial(self._drain, runs)):
+                self._newest_worker_runs = runs
+            else:
+                self._drain(runs)
+
+    def _drain(self, runs: list[bool]) -> None:
+        runs[0] = True
+        while self._queue:
+            try:
+                self._slots.pop()
+            except IndexError:
+                return  # the holder of a slot looks at the queue again
+            try:
+                job = self._queue.popleft()
+            except IndexError:
+                pass
+            else:
+                if self._queue:
+                    self._add_worker()
+                job.run()
+            self._slots.append(None)
+
+
+class _Workers:
+    """The pools of one process, which all clients share."""
+
+    def __init__(self) -> None:
+        self.callbacks = _Pool(_MAX_CALLBACK_THREADS, self._start_worker)
+        self.files = _Pool(1, self._start_worker)  # reads them for callers, whose code does no I/O
+        self.logs = _Pool(1, self._start_worker)
+        self._spawn: Optional[Callable[[Callable[[], None]], None]] = None  # starts a greenlet; any thread may call it
+
+    def bind_loop(self) -> None:
+        """If threads are patched, let the workers run in the event loop of the first thread that calls this."""
+        green = None if self._spawn else _green()
+        if green and green.threads:
+            self._spawn = green.spawner()
+
+    def _start_worker(self, work: Callable[[], None]) -> bool:
+        if self._spawn and not sys.is_finalizing():
+            self._spawn(work)
+            return True
+        return _start_native_thread(_start_daemon, work)
+
+
+def _start_daemon(work: Callable[[], None]) -> None:
+    """Run work in a Thread, as the user's code expects. Thread.start takes mutexes, so it must not run on a caller's thread."""
+    try:
+        threading.Thread(target=work, name="conch", daemon=True).start()
+    except RuntimeError:
+        work()
+
+
+_workers_by_process: Dict[int, _Workers] = {}  # a forked process has none of its parent's threads
+
+
+def _workers() -> _Workers:
+    process = os.getpid()
+    return _workers_by_process.get(process) or _workers_by_process.setdefault(process, _Workers())
+
+
+def _log_later(level: int, message: str, *arguments: object, error: Optional[BaseException] = None) -> None:
+    """Log from a thread that no call waits for. A handler may be slow, or its mutex may be held by an interrupted thread."""
+    logs = _workers().logs
+    if logs.queued() < _MAX_LOG_RECORDS and _log.getEffectiveLevel() <= level:
+        logs.submit(functools.partial(_log_in_process, os.getpid(), level, message, arguments, error))
+
+
+def _log_in_process(process: int, level: int, message: str, arguments: Any, error: Optional[BaseException]) -> None:
+    if process == os.getpid():  # a forked child may have inherited the greenlet that runs this
+        _log.log(level, message, *arguments, exc_info=error)
+
+
+async def _wait_for_logs(timeout: float, blocking: bool) -> None:
+    last = _workers().logs.last
+    if last:
+        await _wait_for((last.done,), timeout, blocking)
+
+
+atexit.register(lambda: _complete(_wait_for_logs(_EXIT_TIMEOUT, blocking=True)))
+
+
+# ---- _retry_log.py ----
+# Reports the errors that a call retries, which its caller never sees.
+
+_WARNING_INTERVAL = 30.0  # seconds after which the same cause is logged again
+
+
+class _RetryLog:
+    """Logs a new cause at once, and a lasting cause at a low rate. Threads that race for it may both log."""
+
+    def __init__(self) -> None:
+        self._cause, self._logged_at = "", -math.inf
+
+    def warn(self, message: str, name: str, error: BaseException, traceback: bool = False) -> None:
+        """Log a warning. message has one placeholder for the name, and one for the error."""
+        cause = _describe_error(error)
+        if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
+            self._cause, self._logged_at = cause, _now()
+            _log_later(logging.WARNING, message, name, cause, error=error if traceback else None)
+
+
+def _describe_error(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+
+
+# ---- _router.py ----
+# The choice of a node. The client does not follow the Raft leader, because any node forwards requests.
+#
+# 1. One link is current, and carries all requests. It is probed every 3 s, behind each keep-alive, and when a request is slow.
+# 2. While that probe is overdue, the router searches: it probes the standby, and then dials one address at each step. The current link
+#    stays in the race, and the first answer wins.
+# 3. A client with sessions keeps one standby, to another node. Every 30 s, the client tries to return to a better endpoint.
+
+# Times are seconds.
+_PROBE_INTERVAL = 3.0
+_SLOW_REQUEST = 0.25  # the age of a request at which the node is probed
+_FIRST_PROBE_TIMEOUT = 0.25  # on a new client's first connection, if there is another address
+_PROBE_TIMEOUT, _MAX_PROBE_TIMEOUT = 1.0, 4.0  # the second is for a node whose last probe was slow
+_MIN_STEP = 0.25  # between two dials of a search, and before a rejected probe is repeated
+_BALANCER_STEP = 0.2  # between two dials of a lone address, which may lead to another node each time
+_MAX_BALANCER_LINKS = 12
+_LINK_TIMEOUT = 5.0  # after which a silent link is closed; the current link has twice as long
+_STANDBY_DELAY, _MAX_STANDBY_DELAY = 3.0, 300.0  # on average; the delay grows while no standby lasts
+_STANDBY_CHECK = 30.0  # less than the idle timeouts of nodes and of common load balancers
+_RETURN_INTERVAL = 30.0
+
+
+class _Traffic(Protocol):
+    """What the router needs to know of the requests, and what it tells of the links."""
+
+    def switch_link(self) -> None: ...
+
+    def receive(self, link: _Link, response: _Message) -> None: ...
+
+    def reject_all(self, error: ConchError) -> None: ...
+
+    def resume(self) -> None: ...
+
+    def oldest_request(self) -> float: ...
+
+
+class _Demand(Protocol):
+    """What the router needs to know of the sessions."""
+
+    def shortest_ttl(self) -> float: ...
+
+    def first_deadline(self) -> float: ...
+
+    def wants_standby(self) -> bool: ...
+
+
+class _Router:
+    def __init__(self, settings: _Settings, addresses: _Addresses, traffic: _Traffic, demand: _Demand) -> None:
+        self._credentials, self._cell, self._variable = settings.credentials, settings.cell, settings.variable
+        self._addresses, self._traffic, self._demand = addresses, traffic, demand
+        self.links: List[_Link] = []
+        self.current: Optional[_Link] = None
+        self.heard = -math.inf  # when a node last responded in any way
+        self.resumed = -math.inf  # when the process last continued after a stall, which is no silence of the nodes
+        self.failing_since: Optional[float] = None  # since when no node has answered a probe; None: there is no search
+        self.rejection: Optional[ConchError] = None  # what a node last said instead of an answer
+        self._silences: Dict[str, str] = {}  # by endpoint: why its last connection has failed
+        self._serving = ""  # the endpoint that last answered as the current one
+        self._may_pipeline = True  # requests may travel behind the next Hello
+        self._has_timed_out = False  # a link of this search has; a lone address then gets one attempt at a time
+        self._dial_at = -math.inf
+        self._standby_at, self._standby_delay = math.inf, _STANDBY_DELAY
+        self._return_at = math.inf
+        self._return_link: Optional[_Link] = None  # to a better endpoint; it becomes current when it answers
+
+    def describe_failure(self) -> ConchError:
+        """Return the error for a call that no node has decided."""
+        if self.rejection and self.rejection.code != "CELL_ELSEWHERE":
+            return self.rejection
+        reasons: Dict[str, List[str]] = {}
+        for endpoint in self._addresses.endpoints:
+            default = "timed out" if self._addresses.is_known(endpoint) else "its name is not known"
+            reasons.setdefault(self._silences.get(endpoint, default), []).append(endpoint)
+        entries = [f"{', '.join(group)} {'do' if len(group) > 1 else 'does'} not answer: {why}" for why, group in reasons.items()]
+        return ConchError("UNAVAILABLE", f"{'; '.join(entries)}; the nodes are named in {self._variable}")
+
+    def tick(self, now: float, is_needed: bool) -> float:
+        """Do what is due, and return when to be called again. is_needed: the client has a request, a session or a watch."""
+        due = min([self._maintain(link, now) for link in self.links[:]], default=math.inf)
+        if not is_needed:
+            self.failing_since = None
+            return due
+        link = self.current
+        if link and link.asked is None:
+            answered = link.answered or now
+            probe_at = min(answered + _PROBE_INTERVAL, max(answered, self._traffic.oldest_request()) + _SLOW_REQUEST)
+            if now < probe_at:
+                return min(due, probe_at, self._keep_standby(link, now), self._try_return(link, now))
+            link.probe()
+        if link and self.failing_since is None:
+            overdue_at = self._overdue_at(link, now)
+            if now < overdue_at:
+                return min(due, overdue_at)
+        return min(due, self._search(now))
+
+    def _maintain(self, link: _Link, now: float) -> float:
+        """Close a silent link, repeat a rejected probe, and renew the credential."""
+        timeout_at = math.inf
+        if link.asked is not None:
+            # A node without a leader keeps its link, unless a load balancer could offer another node.
+            since = link.asked if len(self._addresses.endpoints) == 1 and link is not self.current else link.probe_sent
+            timeout_at = max(since, link.transfer_until, self.resumed) + _LINK_TIMEOUT * (2 if link is self.current else 1)
+        if now >= timeout_at:
+            self._has_timed_out = self.failing_since is not None
+            self.drop(link, TimeoutError("timed out"))
+        elif now >= link.probe_again_at:
+            link.repeat_probe()
+        elif now >= link.authenticate_at:
+            self.renew_credential(link)
+        return min(timeout_at, link.probe_again_at, link.authenticate_at)
+
+    def has_new_credential(self, link: _Link) -> bool:
+        """Report whether the token was replaced or, for a link without one, the certificate."""
+        if link.token:
+            return self._credentials.token() != link.token
+        return self._credentials.tls(link.is_standby) is not link.tls_context
+
+    def renew_credential(self, link: _Link) -> None:
+        """Send the present token, or reconnect if the link has no token and its certificate was replaced."""
+        link.authenticate_at = _now() + max(_MIN_STEP, (link.credential_expires - _now()) / 2)
+        if link.token:
+            link.authenticate(self._cell, self._credentials.token())
+        elif self.has_new_credential(link):
+            self.drop(link, None)
+
+    def _step(self, now: float) -> float:
+        """Return the time between two dials. It is long while the sessions can afford that, to spare the nodes the handshakes."""
+        ttl = self._demand.shortest_ttl()
+        step = max(_MIN_STEP, min(_PROBE_TIMEOUT, ttl / 10))
+        return _MIN_STEP if ttl == math.inf or self._demand.first_deadline() - now < 3 * step else step
+
+    def _overdue_at(self, link: _Link, now: float) -> float:
+        asked = max(link.asked or now, self.resumed)
+        timeout = max(_MIN_STEP, min(_PROBE_TIMEOUT, self._demand.shortest_ttl() / 10))
+        if link.answered is None and len(self._addresses.current(now)) + len(self._addresses.endpoints) > 2:
+            return asked + _FIRST_PROBE_TIMEOUT
+        overdue_at = asked + min(_MAX_PROBE_TIMEOUT, max(timeout, 2 * link.latency))
+        if link.transfer_until > overdue_at:  # another link would only start the transfer again
+            return max(overdue_at, min(link.transfer_until, self._demand.first_deadline() - 2.5 * timeout))
+        return overdue_at
+
+    def _search(self, now: float) -> float:
+        if self.failing_since is None:
+            self.failing_since = min(now, (self.current and self.current.asked) or now)
+            standbys = [link for link in self.links if link is not self.current and link.answered]
+            for link in standbys:
+                link.probe()
+            self._dial_at = now + (2 * self._step(now) if standbys else 0)  # the standby may have to wait for an election
+        if now < self._dial_at:
+            return self._dial_at
+        addresses, busy = self._addresses.current(now), [link.address for link in self.links]
+        free = [address for address in addresses if address not in busy]
+        if not free and len(self._addresses.endpoints) == 1 and self._may_add_link():
+            free = addresses
+        ready = [address for address in free if now >= address.retry_at]
+        if not ready:
+            return min([now + _MIN_STEP / 2, *[address.retry_at for address in free]])
+        pipelines = self._may_pipeline and not self.links and self._demand.shortest_ttl() == math.inf
+        self._dial_at = now + (_BALANCER_STEP if len(addresses) == 1 else self._step(now))
+        new = self._dial(min(ready, key=lambda address: address.tried), standby=False)
+        if new and pipelines:  # this saves a round trip, but only one of several racing links may get the requests
+            self.failing_since = None
+            self._use(new)
+        return now
+
+    def _may_add_link(self) -> bool:
+        if self.rejection and self.rejection.code == "OVERLOADED":
+            return False
+        return len(self.links) < (1 + bool(self.current) if self._has_timed_out else _MAX_BALANCER_LINKS)
+
+    def _keep_standby(self, current: _Link, now: float) -> float:
+        standby = next((link for link in self.links if link is not current and link is not self._return_link), None)
+        if standby:
+            if standby.asked is None and now >= (standby.answered or now) + _STANDBY_CHECK:
+                self._standby_delay = _STANDBY_DELAY
+                if self._demand.shortest_ttl() < math.inf and not self.has_new_credential(standby):
+                    standby.probe()
+                else:
+                    self.drop(standby, None)
+            return math.inf  # the probes of the current link bring the next call
+        if not self._demand.wants_standby():
+            return math.inf
+        if self._standby_at == math.inf:
+            self._standby_at = now + self._standby_delay * _random.uniform(1 / 3, 5 / 3)
+        elif now >= self._standby_at:
+            self._standby_at, self._standby_delay = math.inf, min(2 * self._standby_delay, _MAX_STANDBY_DELAY)
+            others = [address for address in self._addresses.current(now) if address is not current.address] or [current.address]
+            self._dial(min(others, key=lambda address: (address.tried, _random.random())), standby=True)
+        return self._standby_at
+
+    def _try_return(self, current: _Link, now: float) -> float:
+        if now >= self._return_at:
+            rank = self._addresses.rank(current.address)
+            better = [address for address in self._addresses.current(now) if self._addresses.rank(address) < rank]
+            self._return_at = now + _RETURN_INTERVAL if rank else math.inf
+            if better:
+                address = min(better, key=lambda address: address.tried)
+                link = next((link for link in self.links if link.address is address), None) or self._dial(address, standby=True)
+                self._return_link = link
+                if link:
+                    link.probe()
+        return self._return_at
+
+    def _dial(self, address: _Address, standby: bool) -> Optional[_Link]:
+        address.tried = _now()
+        try:
+            self.links.append(_Link(address, self._credentials, self._cell, standby))
+            return self.links[-1]
+        except (OSError, ValueError, ConchError) as e:
+            self._record_failure(address, e)
+            return None
+
+    def _use(self, link: Optional[_Link]) -> None:
+        self.current = link
+        self._traffic.switch_link()
+
+    def read(self, link: _Link) -> None:
+        """Handle what has arrived on a link."""
+        try:
+            for response in link.receive():
+                self._handle(link, response)
+                if link.is_closed:
+                    break
+        except (OSError, ValueError, ConchError) as e:
+            self.drop(link, e)
+        self.heard = max(self.heard, link.heard)
+
+    def _handle(self, link: _Link, response: _Message) -> None:
+        number = response.get("id", 0)
+        error = _error_of(response["error"]) if "error" in response else None
+        if error and (number == _HELLO_ID or error.code == "CELL_ELSEWHERE"):
+            raise error
+        if error and number in (0, _AUTHENTICATE_ID):  # if that makes the stream useless, the node ends it
+            return
+        if error and number == _PROBE_ID and _is_transient(error):  # another probe costs the node far less than another handshake
+            self.rejection = error
+            link.probe_again_at = _now() + _MIN_STEP + min(1.0, error.details.get("retry_after_ms", 0) / 1000)
+            return
+        if number == _HELLO_ID:
+            hello = response.get("hello", {})
+            link.node, link.life = hello.get("node") or link.address.endpoint, hello.get("life", 0)
+            _note_expiry(link, hello.get("credentialExpiresInMs", 0), hello.get("credentialExpiresSoon", False))
+        elif number == _AUTHENTICATE_ID:
+            renewal = response.get("authenticate", {})
+            _note_expiry(link, renewal.get("expiresInMs", 0), renewal.get("expiresSoon", False))
+        elif number == _PROBE_ID:  # also with an error: WhoAmI rejects an unknown token even while authentication is disabled
+            self._accept_answer(link, _now())
+        elif link is self.current:
+            self._traffic.receive(link, response)
+
+    def _accept_answer(self, link: _Link, now: float) -> None:
+        link.latency = now - (link.asked or now) if link.answered else 0.0
+        link.asked, link.answered = None, now
+        was_failing = self.failing_since is not None
+        if link is not self.current and (was_failing or not self.current or link is self._return_link):
+            if self.current:
+                self._close(self.current)
+            self._standby_at, self._standby_delay, self._return_link = math.inf, _STANDBY_DELAY, None
+            self._use(link)
+        elif link is self.current and was_failing:
+            self._traffic.resume()
+        if link is self.current:
+            self.failing_since, self.rejection, self._has_timed_out, self._may_pipeline = None, None, False, True
+            self._silences.clear()
+            self._note_serving(link, now)
+        self._close_surplus_links()
+
+    def _note_serving(self, link: _Link, now: float) -> None:
+        before, self._serving = self._serving, link.address.endpoint
+        if before != self._serving:
+            self._return_at = now + _RETURN_INTERVAL
+            if before:
+                _log_later(logging.INFO, "switched from node %s to node %s", before, self._serving)
+
+    def _close_surplus_links(self) -> None:
+        """Keep the best of the other links as the standby. It must lead to another node."""
+        others = [link for link in self.links if link is not self.current and link is not self._return_link]
+        node = self.current.node if self.current else ""
+        useful = [link for link in others if not link.node or link.node != node] if self._demand.shortest_ttl() < math.inf else []
+        standby = min(useful, key=lambda link: (link.asked is not None, link.answered is None), default=None)
+        for link in others:
+            if link is not standby:
+                self._close(link)
+
+    def _close(self, link: _Link) -> None:
+        self.links.remove(link)
+        link.close()
+
+    def disconnect(self) -> None:
+        for link in self.links[:]:
+            self.drop(link, None)
+
+    def drop(self, link: _Link, error: Optional[Exception]) -> None:
+        """Close a link. error says why it has failed, if it has."""
+        if link.is_closed:
+            return
+        self._close(link)
+        is_rejection = isinstance(error, ConchError) and not link.node
+        if is_rejection:  # of Hello, so the node has ignored the requests behind it
+            link.has_delivered = False
+        if link is self.current:
+            self._may_pipeline = link.answered is not None or not link.has_delivered
+            self._use(None)
+        if error:
+            self._record_failure(link.address, error, link)
+
+    def _record_failure(self, address: _Address, error: Exception, link: Optional[_Link] = None) -> None:
+        now, was_accepted = _now(), bool(link and link.node)
+        is_first = not self._silences and not self.rejection
+        _log_later(logging.INFO if is_first else logging.DEBUG, "the connection to node %s failed: %s", address.endpoint, str(error))
+        self._dial_at = min(self._dial_at, now)
+        address.tried = now
+        # A link that has worked may have been closed for being idle. After a node's failure, its clients arrive at different times.
+        address.retry_at = now + (_random.uniform(0, 0.05) if link and link.answered else _random.uniform(0.1, 0.5))
+        if isinstance(error, ConchError):
+            self._record_rejection(address, error, was_accepted)
+            return
+        if isinstance(error, _HTTPResponse) and not address.is_http_proxy:
+            address.is_http_proxy, address.tried, address.retry_at = True, -math.inf, now
+            return
+        if isinstance(error, _UpgradeRefused):  # the page may have come from a load balancer that otherwise forwards TCP
+            address.is_http_proxy = False
+        if not isinstance(error, TimeoutError) or address.endpoint not in self._silences:
+            self._silences[address.endpoint] = self._describe_error(error)
+        if not self._serving and _WRONG_KEY in self._silences.values() and len(self._silences) == len(self._addresses.endpoints):
+            self._traffic.reject_all(self.describe_failure())
+
+    def _record_rejection(self, address: _Address, error: ConchError, was_accepted: bool) -> None:
+        self.rejection = error
+        if error.code == "CELL_ELSEWHERE":
+            self._silences[address.endpoint] = error.message
+            named = [e for e in error.details.get("endpoints", []) if re.fullmatch(r"\S+:\d+", e)]
+            self._addresses.redirect(_read_endpoints(",".join(named)) if named else [])
+        elif not _is_transient(error) and not was_accepted:  # an accepted credential may have been replaced, so the next link decides
+            address.retry_at = _now() + _jitter(1.0)
+            if not self.current:
+                self._traffic.reject_all(error)
+
+    def _describe_error(self, error: Exception) -> str:
+        if isinstance(error, ssl.SSLCertVerificationError) and self._credentials.cluster_key:
+            return _WRONG_KEY
+        if isinstance(error, (ConnectionResetError, ValueError)) and self.heard == -math.inf and not self._credentials.uses_tls():
+            return "connection closed: if the cluster uses TLS, set CONCH_CACERT"
+        return str(error) or repr(error)
+
+
+def _note_expiry(link: _Link, millis: int, soon: bool) -> None:
+    """Record the remaining lifetime of a link's credential, which is renewed when half of that has passed. 0: it never expires."""
+    left = millis / 1000 or math.inf
+    link.credential_expires, link.credential_expires_soon = _now() + left, soon
+    link.authenticate_at = _now() + max(_MIN_STEP, left / 2)
+
+
+# ---- _dispatcher.py ----
+# Sends the requests of tasks on the current link, and hands each task its response. Only the engine's thread runs this code.
+#
+# A task has at most one request in flight, and computes that request from its state. A new link forgets what was in flight, and asks
+# each task again, so nothing is queued for a retry.
+
+_Request = Tuple[str, _Message]  # an operation, such as "acquire", and its fields
+
+# Times are seconds.
+_SILENCE_TIMEOUT = 5.0  # after which a call fails if no node responds at all
+_CALL_TIMEOUT = 30.0  # after which a call fails although nodes respond, as without a leader
+_MIN_RETRY_PAUSE, _MAX_RETRY_PAUSE = 0.1, 0.5  # the limit of a random pause, at the start of an outage and later
+_MAX_RETRY_AFTER = 1.0  # by which an overloaded node can extend a pause
+
+# Keep-alives and probes do not count towards these limits, so they wait behind no more than this.
+_MAX_IN_FLIGHT, _MAX_BYTES_IN_FLIGHT = 1024, 256 << 10
+_LARGE_REQUEST = 128 << 10  # bytes
+_MAX_REQUEST = (4 << 20) - 1024  # bytes; a larger message would end the stream, and so would each retry
+_SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
+
+
+class _Task:
+    """Something that a client wants of the cluster."""
+
+    def __init__(self, dispatcher: _Dispatcher, timeout: float = math.inf) -> None:
+        self.dispatcher = dispatcher
+        self.began, self.timeout = _now(), min(timeout, _CALL_TIMEOUT)
+        self.is_busy = False  # it has a request in flight, or pauses before a retry
+        self.last_error: Optional[ConchError] = None  # the transient error of its last request
+
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        """Return the request to send now, if any."""
+        raise NotImplementedError
+
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        raise NotImplementedError
+
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        """Handle an error that a retry would not help against."""
+        raise NotImplementedError
+
+    def may_retry(self, error: ConchError) -> bool:
+        return _is_transient(error)
+
+    def on_link_lost(self) -> None:
+        """Note that no more responses or events will come from the last link."""
+
+    def on_rejection(self, error: ConchError) -> None:
+        """Note that the cluster rejects the client's connections."""
+        raise NotImplementedError
+
+    def on_client_closed(self) -> None:
+        self.on_rejection(_client_closed())
+
+    def inspect(self, now: float) -> float:
+        """Check the task's timeouts, and return the time of the next one. This is also called once a second."""
+        raise NotImplementedError
+
+    def give_up_at(self) -> float:
+        """Return when a caller stops waiting for a response. Its time behind other requests counts only if those fail."""
+        router = self.dispatcher.router
+        began = max(self.began, router.resumed, router.current.transfer_until if router.current else -math.inf)
+        progress = began if self.last_error else max(began, self.dispatcher.served)
+        return min(max(began, router.heard) + _SILENCE_TIMEOUT, progress + self.timeout)
+
+    def timeout_error(self) -> ConchError:
+        return self.last_error or self.dispatcher.router.describe_failure()
+
+
+class _Flight(NamedTuple):
+    task: _Task
+    operation: str
+    sent: float
+    size: int
+
+
+class _Dispatcher:
+    def __init__(self, settings: _Settings, post: Callable[..., None]) -> None:
+        self.renewals = _Renewals()
+        self.router = _Router(settings, _Addresses(settings.endpoints, post), self, self.renewals)
+        self.tasks: Dict[_Task, None] = {}
+        self.streams: Dict[int, _Task] = {}  # by the ID of a request that gets further responses
+        self.served = -math.inf  # when a node last decided a request
+        self.inspect_at = -math.inf  # when the engine next checks the timeouts of all tasks and holds
+        self.separate_until = -math.inf  # until when sessions open without their claims
+        self.background_closes: Dict[_Task, _Event] = {}  # of empty sessions, which only Client.close and the exit wait for
+        self.withdrawals: Dict[_Task, None] = {}  # that go on although their callers have stopped waiting
+        self._ids = itertools.count(_FIRST_TASK_ID)
+        self._in_flight: OrderedDict[int, _Flight] = OrderedDict()  # by ID
+        self._bytes_in_flight = 0
+        self._ready: OrderedDict[_Task, None] = OrderedDict()  # the tasks that may have a request
+        self._paused: Dict[_Task, float] = {}  # with the time of the retry
+        self._next_retry = math.inf
+        self._credential_log = _RetryLog()
+
+    def start(self, task: _Task) -> None:
+        self.tasks[task] = self._ready[task] = None
+
+    def advance(self, task: _Task) -> None:
+        """Ask a task for its next request soon."""
+        self._ready[task] = None
+
+    def finish(self, task: _Task) -> None:
+        """Forget a task, and ignore the response to its request."""
+        self.tasks.pop(task, None)
+        self._ready.pop(task, None)
+        self._paused.pop(task, None)
+
+    def pause(self, task: _Task, error: ConchError) -> None:
+        """Delay a task's next request. Clients that fail at the same moment retry at different ones, and less often in a long outage."""
+        now = _now()
+        limit = min(max(_MIN_RETRY_PAUSE, (now - max(task.began, self.served)) / 4), _MAX_RETRY_PAUSE)
+        requested = min(error.details.get("retry_after_ms", 0) / 1000, _MAX_RETRY_AFTER) if error.code == "OVERLOADED" else 0
+        task.is_busy, task.last_error = True, error
+        self._paused[task] = now + requested + _random.uniform(limit / 10, limit)
+        self._next_retry = min(self._next_retry, self._paused[task])
+
+    def warn_if_unauthenticated(self, name: str, error: ConchError) -> None:
+        """Report that a watch or a withdrawal waits for a valid credential. All calls of a client share one rate limit."""
+        if error.code == "UNAUTHENTICATED":
+            self._credential_log.warn("%r: %s; retrying until the credential is accepted", name, error)
+
+    def tick(self, now: float) -> float:
+        """Send the requests, keep-alives and probes that are due, and return when to be called again."""
+        if now >= self._next_retry:
+            for task in [task for task, until in self._paused.items() if now >= until]:
+                del self._paused[task]
+                task.is_busy = False
+                self.advance(task)
+            self._next_retry = min(self._paused.values(), default=math.inf)
+        while self._ready and len(self._in_flight) < _MAX_IN_FLIGHT and self._bytes_in_flight < _MAX_BYTES_IN_FLIGHT:
+            link = self.router.current
+            if not link:
+                break
+            task = self._ready.popitem(last=False)[0]
+            if not task.is_busy and task in self.tasks and (request := task.next_request(link)):
+                self._send(link, task, *request, now)
+        renewal_due = self.renewals.tick(self.router.current, now)
+        return min(renewal_due, self._next_retry, self.router.tick(now, bool(self.tasks)))
+
+    def _send(self, link: _Link, task: _Task, operation: str, fields: _Message, now: float) -> None:
+        number = next(self._ids)
+        try:
+            data = _encode("Request", {"id": number, operation: fields})
+            if len(data) > _MAX_REQUEST:
+                raise ValueError(f"the request has {len(data)} bytes, but a value must have at most 1,562,624")
+        except ValueError as e:
+            self.advance(task)
+            task.on_error(link, operation, _error_of({"code": "INVALID_ARGUMENT", "message": str(e), "definite": True}))
+            return
+        if len(data) >= _LARGE_REQUEST:  # it travels to the node, to the leader, and to the other nodes
+            self.renewals.renew_all(link, now, min_age=1 / 12)
+            link.transfer_until = now + 3 * len(data) / _SLOW_LINK
+        task.is_busy = True
+        self._in_flight[number] = _Flight(task, operation, now, len(data))
+        self._bytes_in_flight += len(data)
+        link.send(data)
+
+    def oldest_request(self) -> float:
+        """Return when the oldest request in flight was sent."""
+        for flight in self._in_flight.values():
+            return flight.sent
+        return math.inf
+
+    def receive(self, link: _Link, response: _Message) -> None:
+        """Handle a response or an event from the current link."""
+        number = response.get("id", 0)
+        flight = self._in_flight.pop(number, None)
+        if flight:
+            task, operation = flight.task, flight.operation
+            task.is_busy = False
+            self._bytes_in_flight -= flight.size
+            if flight.size >= _LARGE_REQUEST:
+                link.transfer_until = _now()
+        elif number in self.streams:
+            task, operation = self.streams[number], "watch"
+        else:
+            self.renewals.deliver_event(link, response)
+            return
+        if task not in self.tasks:
+            return
+        error = _error_of(response["error"]) if "error" in response else None
+        if error:
+            self.streams.pop(number, None)
+        if error and task.may_retry(error):
+            self.pause(task, error)
+            if error.code != "OVERLOADED":
+                link.probe()
+            return
+        if error and error.code == "UNAUTHENTICATED" and self.router.has_new_credential(link):
+            self.router.drop(link, None)
+            return
+        self.served, task.last_error = _now(), None
+        self.advance(task)
+        if error:
+            task.on_error(link, operation, error)
+        else:
+            task.on_response(link, operation, response)
+
+    def switch_link(self) -> None:
+        """Forget all requests in flight. The sessions are renewed first, because attaching thousands of them takes seconds."""
+        self._in_flight.clear()
+        self._bytes_in_flight = 0
+        self.streams.clear()
+        for task in list(self.tasks):
+            self.advance(task)
+            task.on_link_lost()
+            task.is_busy = task in self._paused
+        self.resume()
+
+    def resume(self) -> None:
+        """Renew the sessions after an outage, in which keep-alives may have been lost."""
+        if self.router.current:
+            self.renewals.renew_all(self.router.current, _now())
+
+    def reject_all(self, error: ConchError) -> None:
+        for task in list(self.tasks):
+            task.on_rejection(ConchError(error.code, error.message, error.details))  # each caller adds its own traceback
 
 
 # ---- _options.py ----
@@ -1197,2149 +2689,960 @@ def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dic
     return labels
 
 
-# ---- _cluster_url.py ----
-# The cluster URL, conch://[KEY][:TOKEN]@HOST[:PORT],HOST[:PORT]/CELL, which has all settings of a client. No error quotes it.
-
-_CLUSTER_NAME = "conch.invalid"  # a name in the certificate of every node, which a client with a cluster key verifies instead of the host
-_DEFAULT_PORT = 7654
-_MAX_URL_ADDRESSES = 64
-
-# The curve P-256 is y^2 = x^3 - 3x + b, modulo a prime.
-_CURVE_PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1
-_CURVE_B = 0x5AC635D8AA3A93E7B3EBBD55769886BC651D06B0CC53B0F63BCE3C3E27D2604B
-
-# The DER of a CA certificate, in hexadecimal. Its signature is a placeholder, because TLS does not verify the signature of a root.
-_ANCHOR_TEMPLATE = (
-    "308201193081ffa003020102020101300a06082a8648ce3d040302"  # version 3, serial number 1, ECDSA with SHA-256
-    "30193117301506035504030c0e436f6e636820{id}"  # the issuer
-    "3020170d3030303130313030303030305a180f39393939313233313233353935395a"  # valid from 2000 to 9999
-    "30193117301506035504030c0e436f6e636820{id}"  # the subject
-    "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}"  # the public key
-    "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff040403020106"  # a CA that signs certificates
-    "30110603551d0e040a0408{id}"  # the key identifier
-    "300a06082a8648ce3d0403020309003006020101020101"  # the signature
-)
-
-
-@dataclass(frozen=True)
-class _ClusterURL:
-    """The parts of a URL. A part that the URL lacks is empty."""
-
-    key: str  # the public key of the cluster's CA
-    token: str = field(repr=False)
-    endpoints: List[str]
-    cell: str
-
-
-def _is_url(endpoints: str) -> bool:
-    """Report whether a text is meant as a URL. Such a text may have a token, even if it is malformed."""
-    return "conch:/" in endpoints.lower() or "@" in endpoints or ":conch_" in endpoints
-
-
-def _parse_url(text: str, variable: str = "") -> _ClusterURL:
-    """Return the parts of a URL. variable is the environment variable that has the URL, if any."""
-
-    def invalid(cause: str) -> ConchError:
-        problem = f"invalid cluster URL: {cause}; copy the whole URL that conch access prints"
-        return ConchError("INVALID_ARGUMENT", f"{variable}: {problem}" if variable else problem)
-
-    text = text.strip(" \t\r\n\"'")
-    parts = _match(r"conch://(?:([^:@]*)(?::([^@]*))?@)?([^/]*)(?:/(.*))?", text)
-    if not parts:
-        raise invalid("it must start with conch://")
-    key, token, addresses, cell = parts.groups("")
-    if not addresses or _match(r"conch://(?:[\w-]{64}|[\w-]*:conch_)[^@]*", text):
-        raise invalid("it ends before the addresses of the nodes")
-    if key and not _is_cluster_key(key):
-        raise invalid("the cluster key is incomplete or mistyped")
-    if token and not _match("conch_[a-z2-7]{16}_[a-z2-7]{52}_[a-z2-7]{7}", token):
-        raise invalid("the access token is incomplete or mistyped")
-    if addresses.count(",") >= _MAX_URL_ADDRESSES:
-        raise invalid(f"it must have at most {_MAX_URL_ADDRESSES} addresses")
-    endpoints = []
-    for number, address in enumerate(addresses.split(","), 1):
-        found = _match(r"(\[[0-9A-Fa-f:.]{2,45}\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)(?::([1-9][0-9]{0,4}))?", address)
-        if not found or int(found[2] or 0) > 65535:
-            raise invalid(f"address {number} must be HOST or HOST:PORT")
-        endpoints.append(f"{found[1]}:{found[2] or _DEFAULT_PORT}")
-    if cell and not _match("[a-z0-9][a-z0-9-]{0,62}", cell):
-        raise invalid("the cell must be 1 to 63 lower-case letters, digits and hyphens")
-    return _ClusterURL(key, token, list(dict.fromkeys(endpoints)), cell)
-
-
-def _match(pattern: str, text: str) -> Optional[re.Match[str]]:
-    return re.fullmatch(pattern, text, re.ASCII | re.DOTALL)
-
-
-def _curve_point(key: str) -> bytes:
-    return base64.urlsafe_b64decode(key + "==")
-
-
-def _is_cluster_key(key: str) -> bool:
-    """Report whether a text is a point on the curve. A mistyped key almost never is one."""
-    if not _match(r"[\w-]{85}[AQgw]", key):
-        return False
-    x, y = divmod(int.from_bytes(_curve_point(key), "big"), 1 << 256)
-    return max(x, y) < _CURVE_PRIME and (x**3 - 3 * x + _CURVE_B - y**2) % _CURVE_PRIME == 0
-
-
-def _trust_anchor(key: str) -> bytes:
-    """Return the CA certificate for a cluster key, as DER."""
-    return bytes.fromhex(_ANCHOR_TEMPLATE.format(id=key[:8].encode().hex(), key=_curve_point(key).hex()))
-
-
-# ---- _credentials.py ----
-# The access token and the TLS settings of a client.
-
-_MAX_TLS_CONTEXTS = 8
-_PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
-_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
-_TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
-_WRONG_KEY = (
-    "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "
-    "or the cluster secret was rotated; get a new URL with conch access"
-)
-
-_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the cluster key, the contents of their files, and their use
-
-
-class _Credentials:
-    """Takes each setting from the client's argument, or else from the URL, or else from the environment.
-
-    Files are read for each connection, since they are renewed. While a file is empty, missing or invalid, its last usable contents apply.
-    """
-
-    def __init__(self, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, url: Optional[_ClusterURL]) -> None:
-        self._token, self._tls, self._has_url = token or (url.token if url else ""), tls, url is not None
-        self.cluster_key = url.key if url and not tls else ""
-        self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
-        self._directory = _working_directory()  # of relative paths, even if the program leaves it
-        self._last_token = ""
-        self._last_tls: Dict[bool, ssl.SSLContext] = {}  # by whether it is for a standby
-        if self._token and not re.fullmatch("[!-~]+", self._token):
-            raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
-        self.tls()  # a file that is missing or invalid at the start is an error
-        self.token()
-
-    def token(self) -> str:
-        if self._token:
-            return self._token
-        try:
-            self._last_token = self._read_token() or self._last_token
-        except (OSError, ValueError):
-            if not self._last_token:
-                raise
-        return self._last_token
-
-    def uses_tls(self) -> bool:
-        return bool(self._tls or self._has_url or self._last_tls or os.environ.get("CONCH_CACERT") or os.environ.get("CONCH_CERT"))
-
-    def may_send_token(self, host: str) -> bool:
-        return self.uses_tls() or self._insecure or _is_loopback(host)
-
-    def certificate(self) -> Optional[ssl.SSLContext]:
-        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
-        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
-
-    def server_name(self, host: str) -> str:
-        """Return the name that the certificate of the node at a host must have."""
-        return _CLUSTER_NAME if self.cluster_key else host
-
-    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
-        """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
-        if self._tls or not self.uses_tls():
-            return self._tls
-        try:
-            self._last_tls[standby] = self._read_tls(standby)
-        except (OSError, ValueError):
-            if not self._last_tls:
-                raise
-        return self._last_tls.get(standby) or self._last_tls[not standby]
-
-    def _read(self, variable: str) -> Optional[bytes]:
-        """Return the contents of the file that a variable names, if it is set."""
-        name = os.environ.get(variable)
-        if not name:
-            return None
-        try:
-            with open(self._path(variable), "rb", buffering=0) as f:
-                return f.read()
-        except OSError:
-            if not _SECRET.search(name):
-                raise
-        # Inside the except clause, the OSError with the secret would become the context of this error.
-        raise ValueError("expected a file name, but got the token, key or certificate itself: write it to a file that only you can read")
-
-    def _path(self, variable: str) -> str:
-        return os.path.join(self._directory, os.environ.get(variable, ""))
-
-    def _read_token(self) -> str:
-        """Return the token in the credential file. Other contents are never sent, because the path may have come to mean another file."""
-        token = (self._read("CONCH_CREDENTIAL_FILE") or b"").decode("utf-8-sig", "replace").strip()
-        if token and not _TOKEN_FORM.fullmatch(token):
-            advice = "" if token.isascii() else ": it must be text in UTF-8"
-            raise ValueError(f"{os.environ.get('CONCH_CREDENTIAL_FILE')} contains neither an access token nor a JWT{advice}")
-        return token
-
-    def _read_tls(self, standby: bool) -> ssl.SSLContext:
-        """Return the context for the cluster key and the files. Unchanged files are parsed once."""
-        # conch hands the key to its commands as CONCH_TLS_KEY, since CONCH_KEY may be the key of an event.
-        key_variable = "CONCH_TLS_KEY" if os.environ.get("CONCH_TLS_KEY") else "CONCH_KEY"
-        authorities = None if self.cluster_key else self._read("CONCH_CACERT")
-        certificate = self._read("CONCH_CERT")
-        key = None if certificate is None else self._read(key_variable)
-        contents = self.cluster_key, authorities, certificate, key, standby
-        context = _tls_contexts.get(contents)
-        if not context:
-            context = self._new_tls_context(authorities)
-            if certificate is not None:
-                _load_certificate(context, self._path("CONCH_CERT"), None if key is None else self._path(key_variable))
-            if standby:  # a node gives such a handshake the lowest priority
-                context.set_alpn_protocols(["http/1.1", "conch-standby"])
-            if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
-                _tls_contexts.clear()
-            _tls_contexts[contents] = context
-        return context
-
-    def _new_tls_context(self, authorities: Optional[bytes]) -> ssl.SSLContext:
-        text = None if authorities is None else authorities.decode("ascii", "ignore")  # a byte-order mark would hide the first certificate
-        if text == "":  # ssl would take that for the system's CAs
-            raise ValueError(f"{os.environ.get('CONCH_CACERT')} is empty: CONCH_CACERT must name a file with CA certificates")
-        context = ssl.create_default_context(cadata=_trust_anchor(self.cluster_key) if self.cluster_key else text)
-        # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        context.verify_flags |= _PARTIAL_CHAIN  # an issuing CA is trusted without its root
-        return context
-
-
-def _load_certificate(context: ssl.SSLContext, certificate: str, key: Optional[str]) -> None:
-    try:
-        context.load_cert_chain(certificate, key)
-    except ssl.SSLError as e:
-        raise ValueError(f"{certificate} with the key {key}: PEM in UTF-8 is needed, without a byte-order mark: {e}") from e
-
-
-def _working_directory() -> str:
-    try:
-        return os.getcwd()
-    except FileNotFoundError:  # it was deleted
-        return ""
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
-
-
-# ---- _config.py ----
-# Reads the settings of a client from its arguments and the environment.
-
-_Endpoints = Union[str, Iterable[str], None]
-
-
-class _Settings:
-    """Where a client connects, and as whom. An argument overrides the URL, and the URL overrides the other variables."""
-
-    def __init__(self, given: _Endpoints, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, cell: Optional[str]) -> None:
-        url, listed = _choose_url(_join_endpoints(given))
-        self.endpoints = url.endpoints if url and not listed else _read_endpoints(listed or "127.0.0.1:7654")
-        self.cell = cell or (url and url.cell) or os.environ.get("CONCH_CELL", "").strip()
-        self.cluster = frozenset(self.endpoints), self.cell or "default"  # clients that are equal in this share their fencing tokens
-        self.credentials = _Credentials(token, tls, insecure, url)
-        if not self.credentials.uses_tls() and "https://" in listed.lower():
-            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
-
-
-def _join_endpoints(given: _Endpoints) -> str:
-    if isinstance(given, str):
-        return given
-    listed = list(given or ())
-    for endpoint in listed:
-        if not isinstance(endpoint, str):
-            raise TypeError(f"endpoints contains a {type(endpoint).__name__}, so it is not a list of strings such as 'host:port'")
-    return ",".join(listed)
-
-
-def _choose_url(argument: str) -> Tuple[Optional[_ClusterURL], str]:
-    """Return the URL that applies, if any, and the plain endpoints that replace its addresses, if any."""
-    if _is_url(argument):
-        return _parse_url(argument), ""
-    text, listed = os.environ.get("CONCH_URL", "").strip(), os.environ.get("CONCH_ENDPOINTS", "")
-    url = _parse_url(text, "CONCH_URL") if text else None
-    if argument and url:
-        return url, argument
-    other = _parse_url(listed, "CONCH_ENDPOINTS") if _is_url(listed) else None
-    if not url:
-        return other, argument or ("" if other else listed)
-    if listed.strip():
-        endpoints = other.endpoints if other else _read_endpoints(listed)
-        if not {e.lower() for e in endpoints} & {e.lower() for e in url.endpoints}:
-            raise ConchError("INVALID_ARGUMENT", "CONCH_URL and CONCH_ENDPOINTS have no address in common: unset one of them")
-    return url, ""
-
-
-def _read_endpoints(text: str) -> List[str]:
-    """Read a list of host:port in all forms that the conch command accepts."""
-    parts = [p.strip() for p in re.split("[,;]", text.strip().strip("\"'"))]
-    if len(parts) > 1 and not parts[-1]:
-        parts.pop()
-    endpoints = []
-    for part in parts:
-        for one in part.split() or [part]:
-            found = re.fullmatch(r"(?i:https?://(.+?)/?)|(.+)", one.strip("\"'"))
-            endpoint = (found and (found[1] or found[2])) or ""
-            port = re.fullmatch(r"(?:\[[^]]+\]|[^][:/\s]+):(\d{1,5})", endpoint)
-            if not port or not 0 < int(port[1]) < 65536:
-                raise ConchError("INVALID_ARGUMENT", f"endpoint {one!r}: want host:port")
-            endpoints.append(endpoint)
-    return endpoints
-
-
-# ---- _workers.py ----
-# The threads that do all I/O of the client, and the pools that limit them. See _events for the rules that callers follow.
-
-_SHORT_LINGER = 0.5  # seconds for which a thread waits for more work after a request
-_LONG_LINGER = 5.0  # the same after periodic work, and for the last idle threads
-_MIN_IDLE = 2  # threads that a short hold needs: the monitor, and one for its requests
-_MAX_LOG_RECORDS = 10_000  # that wait for a slow handler; further records are dropped
-
-
-class _Job(Generic[_T]):
-    """Work that runs at most once, however often it is submitted."""
-
-    _value: _T
-
-    def __init__(self, work: Callable[[], _T]) -> None:
-        self._work = work
-        self._taken = threading.Lock()  # by the thread that runs or cancels the job
-        self._error: Optional[BaseException] = None
-        self.was_cancelled = False
-        self.done = _Event()
-
-    def run(self) -> bool:
-        """Run the job, unless it was taken before. If so, the caller must set done."""
-        if not self._taken.acquire(False):
-            return False
-        try:
-            self._value = self._work()
-        except BaseException as e:
-            self._error = e
-        del self._work
-        return True
-
-    def cancel(self, error: Optional[BaseException] = None) -> bool:
-        """Drop the job if it has not begun, and report whether it was dropped."""
-        if not self._taken.acquire(False):
-            return False
-        self._error, self.was_cancelled = error, True
-        self.done.set()
-        return True
-
-    def result(self) -> _T:
-        if self._error:
-            raise self._error
-        return self._value
-
-
-class _Pool:
-    """Runs jobs in order, a limited number at a time."""
-
-    def __init__(self, size: int, linger: float = _SHORT_LINGER) -> None:
-        self.linger, self._size = linger, size
-        self._slots = [None] * size  # only worker threads take and return slots
-        self._queue: deque[_Job[Any]] = deque()  # one job for each caller that waits
-        self._urgent: deque[_Job[Any]] = deque()  # jobs that run before those of _queue
-
-    def queued(self) -> int:
-        return len(self._urgent) + len(self._queue)
-
-    def busy(self) -> int:
-        """Return how many jobs are running or queued."""
-        return self._size - len(self._slots) + self.queued()
-
-    def has_free_slot(self) -> bool:
-        return len(self._slots) > self.queued()
-
-    def submit(self, job: _Job[_T], inline: bool = False, urgent: bool = False) -> _Job[_T]:
-        """Queue a job. If the process can start no thread, the job fails, or with inline runs in the calling thread."""
-        queue = self._urgent if urgent else self._queue
-        queue.append(job)
-        if sys.is_finalizing() or (self._slots and not _workers().dispatch(self)):
-            if not inline:
-                job.cancel(RuntimeError("conch cannot start a thread: the process is at its limit, or is exiting"))
-            elif job.run():
-                job.done.set()
-        return job
-
-    async def run(self, work: Callable[[], _T], blocking: bool) -> _T:
-        """Return the result of work. If the caller is interrupted, work that has not begun is dropped."""
-        job = _Job(work)
-        try:
-            await _wait_for((self.submit(job, blocking).done,), None, blocking)
-        finally:
-            job.cancel()
-        return job.result()
-
-    async def run_within(self, work: Callable[[], _T], timeout: Optional[float], urgent: bool, blocking: bool) -> Optional[_T]:
-        """Like run, but drop work and return None if it has not begun within the timeout."""
-        job = _Job(work)
-        try:
-            await _wait_for((self.submit(job, blocking, urgent).done,), timeout, blocking)
-        finally:
-            dropped = job.cancel()
-        if dropped:
-            return None
-        await _wait_for((job.done,), None, blocking)
-        return job.result()
-
-    def drain(self, unreported: _Event) -> _Event:
-        """Run queued jobs while a slot is free. Each event is set when the next job begins; the last event is returned unset."""
-        while self.queued():
-            try:
-                self._slots.pop()
-            except IndexError:
-                break  # the holder of a slot looks at the queue again
-            try:
-                job = (self._urgent or self._queue).popleft()
-            except IndexError:
-                pass
-            else:
-                unreported.set()
-                if job.run():
-                    unreported = job.done
-            self._slots.append(None)
-        return unreported
-
-
-class _IdleThread(_Event):
-    pool: Optional[_Pool] = None  # that the thread is woken for
-
-
-class _Workers:
-    """The threads of one process, which all clients share."""
-
-    def __init__(self) -> None:
-        self._idle: Dict[_IdleThread, bool] = {}
-        self._retiring_until = 0.0
-        self._background: Dict[_Job[None], _Pool] = {}  # the jobs that a normal exit of the interpreter waits for
-        self.callbacks = _Pool(_MAX_REQUESTS)  # runs code of the user, which may block
-        self.logs = _Pool(1)
-        self.withdrawals = _Pool(_MAX_CHECKS)  # retries them in turns
-        self.loss_reasons = _Pool(_MAX_CHECKS)  # reads them from the history
-        self._closes = _Pool(_MAX_REQUESTS)
-
-    def dispatch(self, pool: _Pool) -> bool:
-        """Have a thread drain a pool. False: no thread is idle, and none can be started."""
-        for idle in reversed(list(self._idle)):
-            if self._idle.pop(idle, False):
-                idle.pool = pool
-                idle.set()
-                return True
-        started, failed = _Event(), _Event()
-        try:
-            _thread.start_new_thread(self._start, (pool, started, failed))
-        except RuntimeError as e:
-            if e.__traceback__ and e.__traceback__.tb_next:  # a signal handler has raised it
-                raise
-            return False
-        started.wait()  # until the thread has its slot, so that a burst of jobs starts no more threads than the pool allows
-        return not failed.is_set
-
-    def _start(self, pool: _Pool, started: _Event, failed: _Event) -> None:
-        """Start a worker thread. Thread.start takes mutexes, so it must not run on a caller's thread."""
-        try:
-            _start_thread("conch", self._work, pool, started)
-        except RuntimeError:
-            failed.set()
-            started.set()
-
-    def _work(self, pool: Optional[_Pool], unreported: _Event) -> None:
-        _on_worker.set(True)
-        while pool:
-            unreported, idle = pool.drain(unreported), _IdleThread()
-            self._idle[idle] = True
-            unreported.set()  # only now, so that the caller's next job finds this thread
-            if time.monotonic() >= self._retiring_until and not idle.wait(pool.linger) and len(self._idle) <= _MIN_IDLE:
-                idle.wait(_LONG_LINGER - pool.linger)
-            if not self._idle.pop(idle, False):
-                idle.wait(_LONG_LINGER)  # a caller has chosen this thread
-            pool = idle.pool
-
-    def retire(self) -> None:
-        """End the idle threads, and the threads that are about to become idle."""
-        self._retiring_until = time.monotonic() + _SHORT_LINGER
-        for idle in list(self._idle):
-            if self._idle.pop(idle, False):
-                idle.set()
-
-    def run_in_background(self, pool: _Pool, work: Callable[[], None]) -> None:
-        def run() -> None:
-            try:
-                work()
-            finally:
-                self._background.pop(job, None)
-
-        job = _Job(run)
-        self._background[job] = pool
-        pool.submit(job, inline=True)
-
-    def close_in_background(self, close: Callable[[], None]) -> bool:
-        """Start to close an empty session. False: too many are being closed, so the caller must do it."""
-        if not self._closes.has_free_slot():
-            return False
-        self.run_in_background(self._closes, close)
-        return True
-
-    def closing_sessions(self) -> List[_Job[None]]:
-        return [job for job in list(self._background) if self._background.get(job) is self._closes]
-
-    def pending_logs(self) -> List[_Job[None]]:
-        return [job for job in list(self._background) if self._background.get(job) is self.logs]
-
-    def finish(self) -> None:
-        end = time.monotonic() + _LEAST
-        for job in list(self._background):
-            job.done.wait(end - time.monotonic())
-
-
-_workers_by_process: Dict[int, _Workers] = {}  # a forked process has none of its parent's threads
-
-
-def _workers() -> _Workers:
-    process = os.getpid()
-    return _workers_by_process.get(process) or _workers_by_process.setdefault(process, _Workers())
-
-
-def _log_later(level: int, message: str, *arguments: object, error: Optional[BaseException] = None) -> None:
-    """Log from a thread that no call waits for. A handler may be slow, or its mutex may be held by an interrupted thread."""
-    workers = _workers()
-    if workers.logs.queued() < _MAX_LOG_RECORDS and _log.getEffectiveLevel() <= level:
-        workers.run_in_background(workers.logs, functools.partial(_log.log, level, message, *arguments, exc_info=error))
-
-
-atexit.register(lambda: _workers().finish())
-
-
-# ---- _connection_search.py ----
-# Finds working connections through a load balancer that picks a node at random for each connection.
-
-_MAX_SEARCH_PROBES = 12  # that overlap; if none succeeds, the whole cluster is probably down or slow, and gets one probe at a time
-_SEARCH_INTERVAL = 0.15  # seconds between probes
-_SLOW_SEARCH_INTERVAL = 0.4  # the same after _MAX_SEARCH_PROBES probes without a success
-
-
-class _ConnectionSearch:
-    """While the search is active, requests wait in order for a connection on which a node has responded.
-
-    The first waiter starts probes, which are quorum reads on new connections. Probes overlap, so a slow node has time to respond.
-    """
-
-    def __init__(self, idle: _IdleConnections, send_probe: Callable[[str, _Interrupter], bool]) -> None:
-        """send_probe reports whether it has added a connection to idle. A proxy may close the connection after each response."""
-        self._idle, self._send_probe = idle, send_probe
-        self._pool = _Pool(_MAX_SEARCH_PROBES)
-        self._waiters: Dict[object, _Event] = {}  # one for each request, oldest first, with the event that wakes it
-        self._probes: Dict[_Interrupter, float] = {}  # the open probes, oldest first, with their start times
-        self._active_until = -math.inf
-        self._probe_due = -math.inf
-        self._started = 0  # probes since the last success
-        self._error: Optional[ConchError] = None  # of the last probe that failed since the last success
-        self.latency = 0.0  # seconds that the last successful probe took
-
-    def is_active(self) -> bool:
-        return _now() < self._active_until
-
-    def activate(self) -> None:
-        """Keep the search active for long enough to cover the retry of a request that has just failed."""
-        if not self.is_active():
-            self._reset(0)
-        self._active_until = _now() + _LEAST
-
-    def stop(self) -> None:
-        """Let requests open their own connections again."""
-        self._active_until = -math.inf
-        self._cancel_probes()
-        self.wake()
-
-    def wake(self) -> None:
-        """Make the first waiter look for an idle connection."""
-        for woken in list(self._waiters.values())[:1]:
-            woken.set()
-
-    def _cancel_probes(self, started_before: float = math.inf) -> None:
-        for probe in list(self._probes):
-            if self._probes.get(probe, math.inf) < started_before:
-                self._cancel(probe)
-
-    def take(self, endpoint: str, timeout: float, interrupter: Optional[_Interrupter]) -> Optional[_Connection]:
-        """Wait for a connection, or fail like a request that got no response. None: the search has stopped."""
-        interrupted, connection = _Event(), None
-        try:
-            with interrupter.attached(interrupted.set) if interrupter else contextlib.nullcontext():
-                connection = self._wait(endpoint, _now() + timeout, interrupted)
-        except (socket.timeout, InterruptedError) as e:
-            if connection:
-                connection.close()
-            error = self._error
-            if error and isinstance(e, socket.timeout):
-                raise ConchError(error.code, error.message, error.details) from error.__cause__
-            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {e}") from e
-        if not self._waiters:  # after a timeout, the probes stay open for the retry
-            self._cancel_probes()
-        return connection
-
-    def _wait(self, endpoint: str, deadline: float, interrupted: _Event) -> Optional[_Connection]:
-        waiter = object()
-        try:
-            while True:
-                woken = self._waiters[waiter] = _Event()
-                if interrupted.is_set or self._active_until == -math.inf:
-                    return None
-                first = list(self._waiters)[:1] == [waiter]
-                connection = self._idle.take(endpoint) if first else None
-                if connection:
-                    return connection
-                if _now() >= deadline:
-                    raise socket.timeout("timed out")
-                if first and _now() >= self._probe_due:
-                    self._start_probe(endpoint)
-                _block((woken, interrupted), min(deadline, self._probe_due if first else math.inf) - _now())
-        finally:
-            self._waiters.pop(waiter, None)
-            self.wake()
-
-    def _start_probe(self, endpoint: str) -> None:
-        exhausted = self._started >= _MAX_SEARCH_PROBES
-        self._probe_due = _now() + (_SLOW_SEARCH_INTERVAL if exhausted else _SEARCH_INTERVAL)
-        if exhausted and self._probes:
-            return
-        self._started += 1
-        probe = _Interrupter(_Event())
-        self._probes[probe] = _now()
-        job = self._pool.submit(_Job(functools.partial(self._run_probe, endpoint, probe)))
-        if job.done.is_set and probe in self._probes:  # the process can start no thread
-            self.stop()
-
-    def _run_probe(self, endpoint: str, probe: _Interrupter) -> None:
-        started = self._probes.get(probe)
-        if started is None:
-            return
-        try:
-            if self._send_probe(endpoint, probe):
-                self._reset(_now() - started)
-                self._cancel_probes(started)
-                self.wake()
-            else:
-                self.stop()
-        except ConchError as e:
-            if e.code not in _REPEAT or e.code == "OVERLOADED":  # more probes would not help
-                self.stop()
-            elif not probe.stopped.is_set:
-                self._error = e
-        finally:
-            self._probes.pop(probe, None)
-
-    def _cancel(self, probe: _Interrupter) -> None:
-        self._probes.pop(probe, None)
-        probe.stopped.set()
-        probe.interrupt()
-
-    def _reset(self, latency: float) -> None:
-        self._started, self._probe_due, self._error, self.latency = 0, -math.inf, None, latency
-
-
-# ---- _dialer.py ----
-# Opens connections without adding load to a node whose TLS handshakes are slow.
-
-class _ConnectTimeout(socket.timeout):
-    """A request has timed out before it had a connection."""
-
-
-class _Attempt(_Event):
-    """A connection attempt. The event is set when the attempt has ended."""
+# ---- _call.py ----
+# Requests that a caller waits for.
+
+class _Outcome(_Event):
+    """The response to a request, or its error. The first result counts."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.started = _now()
-        self.connection: Optional[_Connection] = None  # after a success
+        self.response: _Message = {}
+        self.error: Optional[Exception] = None
 
+    def succeed(self, response: _Message) -> None:
+        if not self.is_set:
+            self.response = response
+            self.set()
 
-class _Dialer:
-    """Has one connection attempt at a time for each address. If a request times out in a handshake, the next request continues it."""
+    def fail(self, error: Exception) -> None:
+        if not self.is_set:
+            self.error = error
+            self.set()
 
-    def __init__(self, server_name: Callable[[str], str]) -> None:
-        self._server_name = server_name
-        self._attempts: Dict[str, _Attempt] = {}  # in progress, by address
-        self._unfinished: Dict[str, Tuple[_Connection, ssl.SSLContext]] = {}  # handshakes that no request waits for, by address
-
-    def close(self) -> None:
-        with contextlib.suppress(KeyError):
-            while True:
-                self._unfinished.popitem()[1][0].close()
-
-    def connect(
-        self, endpoint: str, only: str, tls: Optional[ssl.SSLContext], timeout: float, interrupter: Optional[_Interrupter],
-        optional: bool, idle: _IdleConnections, quick: float,
-    ) -> _Connection:
-        """Return a connection to the best address of a node, or only to one address.
-
-        Concurrent requests need a connection each. If an attempt takes less than quick seconds, its waiters all connect at once.
-        An optional connection takes none of the last quarter of the file descriptors.
-        """
-        deadline = _now() + timeout
-        if endpoint not in _addresses:
-            _look_up(endpoint, timeout)
-        if endpoint not in _addresses:
-            _look_up(endpoint, 0)
-            raise OSError("its name is not known")
-        while True:
-            address, attempt = only or _format_address(_best_addresses(endpoint)[0][4]), _Attempt()
-            running = self._attempts.setdefault(address, attempt)
-            if running is attempt or _now() >= running.started + _LEAST:
-                self._attempts[address] = attempt
-                break
-            interrupted = _Event()
-            with interrupter.attached(interrupted.set) if interrupter else contextlib.nullcontext():
-                _block((running, interrupted), min(deadline, running.started + _LEAST) - _now())
-            connection = None if only else idle.take(endpoint)
-            if connection:
-                return connection
-            if running.connection and _now() - running.connection.created < quick:
-                break
-            timeout = deadline - _now()
-            if timeout <= 0:
-                _failed_addresses[address] = _now()
-                raise _ConnectTimeout("timed out")
-        try:
-            attempt.connection = self._connect_to_any(endpoint, only, tls, timeout, interrupter, optional)
-            return attempt.connection
-        finally:
-            if self._attempts.get(address) is attempt:
-                self._attempts.pop(address, None)
-            attempt.set()
-
-    def _connect_to_any(
-        self, endpoint: str, only: str, tls: Optional[ssl.SSLContext], timeout: float, interrupter: Optional[_Interrupter], optional: bool,
-    ) -> _Connection:
-        error: Exception = OSError(f"its name no longer has the address {only}")
-        for target in _best_addresses(endpoint):
-            if only and only != _format_address(target[4]):
-                continue
-            resumed = self._take_unfinished(_format_address(target[4]), tls)
-            try:
-                connection, connected = resumed or _new_connection(target, optional), bool(resumed)
-            except OSError as e:
-                if e.errno != errno.EAFNOSUPPORT:
-                    raise
-                _failed_addresses[_format_address(target[4])], error = _now(), e  # as for ::1 on a machine without IPv6
-                continue
-            try:
-                connection.stream.set_timeout(timeout)
-                with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
-                    if not connected:
-                        connection.stream.connect(target[4])
-                        connected = True
-                    if tls:
-                        connection.stream.start_tls(tls, self._server_name(_host_of(endpoint)))
-                return connection
-            except InterruptedError:
-                connection.close()
-                raise
-            except (OSError, ValueError) as e:
-                _failed_addresses[connection.address] = _now()
-                timed_out = isinstance(e, socket.timeout)
-                if not (timed_out and connected and tls and self._keep_unfinished(connection, tls)):
-                    connection.close()
-                error = _ConnectTimeout("timed out") if timed_out else e
-                if timed_out:  # the next attempt begins with the next address
-                    break
-        _look_up(endpoint, 0)  # it may have moved
-        raise error
-
-    def _keep_unfinished(self, connection: _Connection, tls: ssl.SSLContext) -> bool:
-        return _now() < connection.created + _LEAST and self._unfinished.setdefault(connection.address, (connection, tls))[0] is connection
-
-    def _take_unfinished(self, address: str, tls: Optional[ssl.SSLContext]) -> Optional[_Connection]:
-        connection, context = self._unfinished.pop(address, (None, None))
-        if connection and (context is not tls or _now() >= connection.created + _LEAST):
-            connection.close()
-            return None
-        return connection
-
-
-def _new_connection(target: Any, optional: bool) -> _Connection:
-    """Return a socket for a result of getaddrinfo. It is not connected yet."""
-    family, kind, protocol, _, address = target
-    try:
-        connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
-    except OSError as e:
-        if optional and e.errno in (errno.EMFILE, errno.ENFILE):
-            raise _OutOfDescriptors from e
-        raise
-    if optional and connection.stream.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
-        connection.close()
-        raise _OutOfDescriptors
-    return connection
-
-
-# ---- _transport.py ----
-# Sends requests to any node that answers, with retries and failover. These calls block, and run on worker threads.
-
-_Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
-_Route = Tuple[str, str]  # an endpoint, and one address of its name or "" for the best
-_SLOW_LINK = 400 << 10  # bytes per second that the worst supported link achieves in a bad case
-_MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
-_TIMER_ERROR = 0.02  # seconds by which a timeout may end early
-_MAX_NODES = 128  # that a client knows of
-_RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
-_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method; the other methods belong to the service Conch
-_UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
-
-
-def _describe_silence(reasons: Mapping[str, str]) -> str:
-    """Say why each endpoint has failed. Endpoints with the same reason share one entry."""
-    entries = []
-    for reason in dict.fromkeys(reasons.values()):
-        endpoints = [endpoint for endpoint in reasons if reasons[endpoint] == reason]
-        predicate = re.sub("^does ", "do ", reason) if len(endpoints) > 1 else reason
-        entries.append(f"{', '.join(endpoints)} {predicate}")
-    return f"{'; '.join(entries)}; the nodes are named in CONCH_ENDPOINTS"
-
-
-class _Transport:
-    """The connections of a client in one process, and what the client knows of its nodes.
-
-    A transport sends nothing in a forked child. That stops the workers that the child inherits under gevent and eventlet.
-    """
-
-    def __init__(self, listed: List[str], credentials: _Credentials, cell: str, closed: _Event) -> None:
-        self._listed = self.endpoints = listed  # the best first; a redirect changes endpoints
-        self.credentials, self.cell = credentials, cell
-        self.cluster = frozenset(listed), cell or "default"  # clients that are equal in this share their tokens
-        self.closed = closed  # no connection is kept any more
-        self._process = os.getpid()
-        self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
-        self.served = -math.inf  # when a node last decided a request
-        self.history_served = -math.inf  # when a node last delivered past events
-        self.rejection = ""  # why the cluster rejects the credential; empty once a request has succeeded
-        self._unknown_hosts: Set[str] = set()  # the endpoints whose names a node has rejected in the Host header
-        self._heard = -math.inf  # when a node last responded
-        self._gave_up = -math.inf  # when a request last failed because no node decided it in time
-        self._failing_since = math.inf  # when the first request failed after the last decided one
-        self.node_failed = -math.inf  # when a request last failed at the node in use
-        self._recovered = -math.inf  # when a keep-alive last ended a failover; the failures of earlier requests say nothing new
-        self._extended_until = -math.inf  # when the last attempt that has waited for a connection search times out
-        self._serving = ""  # the endpoint that decided the last request
-        self._return_checks = _Pool(1)
-        self._return_checked = -math.inf  # when the last check began
-        self._idle = _IdleConnections()
-        # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
-        # one from _idle would make the next request, such as the release, connect again.
-        self._idle_polls = _IdleConnections()
-        self._dialer = _Dialer(self.credentials.server_name)
-        for close in self._idle.close, self._idle_polls.close, self._dialer.close:
-            weakref.finalize(self, close)  # unlike __del__, it runs before the sockets of a reference cycle are collected
-        transport = weakref.proxy(self)  # without a reference cycle, a dropped client closes its connections at once
-        self._search = _ConnectionSearch(self._idle, functools.partial(_Transport._probe_new_connection, transport))
-
-    def disconnect(self) -> None:
-        """Close the idle connections, and the probes and handshakes that a failed request has left open for its retry."""
-        self._search.stop()
-        self._dialer.close()
-        self.close_idle()
-
-    def close_idle(self) -> None:
-        self._idle.close()
-        self._idle_polls.close()
-
-    def write_at_most_once(self, method: str, body: Mapping[str, Any], began: float) -> None:
-        """Send a write whose late copy would undo a later write. It is sent again only after a definite rejection."""
-        while True:
-            self.call("WhoAmI", {}, began, _OPENING)  # finds a node with a quorum, and leaves a connection to it
-            try:
-                self.attempt(method, body, _LEAST)
-                return
-            except ConchError as e:
-                if e.code not in _REPEAT or not e.details.get("definite") or _now() > began + _OPENING:
-                    raise
-                _pause(self.backoff(e))
-
-    def call(
-        self, method: str, body: _Body, began: float, limit: float, stop: Optional[_Event] = None,
-        interrupter: Optional[_Interrupter] = None, first: Optional[_FirstAttempt] = None,
-    ) -> Dict[str, Any]:
-        """Call without knowing whether any node answers: the next one is asked soon, and silence is an error after 5 s.
-
-        The request was queued at the time began. Its time in the queue counts only if the requests ahead of it failed.
-        """
-        start, tries = began if self._gave_up > max(began, self.served) else _now(), 0
-        silent: Dict[str, str] = {}  # why, by node
-        while True:
-            sent = _now()
-            timeout = max(0.05, min(limit / 3, self.timeout(tries), max(start, self._heard) + _LEAST - sent))
-            try:
-                return self.attempt(method, body, timeout, interrupter=interrupter, until=start + limit, first=first)
-            except ConchError as e:
-                if e.code not in _REPEAT or (stop and stop.is_set):
-                    raise
-                if e.code != "UNKNOWN_OUTCOME" or e.details:  # a node has answered
-                    silent.clear()
-                else:
-                    endpoint, _, reason = e.message.partition(" ")
-                    if endpoint not in silent or not isinstance(e.__cause__, socket.timeout):  # the last attempts are very short
-                        silent[endpoint] = reason
-                # Time in which the process was stalled is no silence of the nodes.
-                start += max(0.0, _now() - max(sent + timeout, self._extended_until))
-                left = min(start + limit, max(start, self._heard) + _LEAST) - _PAUSE - _now()
-                if left <= 0:
-                    self._gave_up = _now()
-                    if silent:
-                        raise ConchError("UNAVAILABLE", _describe_silence(silent)) from e
-                    raise
-                _pause(min(self.backoff(e), left))
-            tries += 1
-
-    def repeat(
-        self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None, transfer: float = 0,
-        first: Optional[_FirstAttempt] = None,
-    ) -> Dict[str, Any]:
-        """Repeat a request unchanged until a node has decided it, the time is over, or stop is set. transfer extends each attempt."""
-        tries = 0
-        while True:
-            try:
-                timeout = max(0.05, min(self.timeout(tries), until - _now())) + transfer
-                return self.attempt(method, body, timeout, until=until + transfer, first=first)
-            except ConchError as e:
-                left = until - _PAUSE - _now()
-                if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
-                    raise
-                _pause(min(self.backoff(e), left))
-            tries += 1
-
-    def backoff(self, error: ConchError) -> float:
-        """Return the seconds to pause after a failed attempt. Clients that fail at the same moment retry at different ones.
-
-        The limit grows to a quarter of the outage so far. A killed node is left quickly, and slow nodes get fewer attempts.
-        """
-        limit = min(max(_PAUSE, (_now() - self._failing_since) / 4), _MAX_PAUSE)
-        requested = int(error.details.get("retry_after_ms", 0)) / 1000 if error.code == "OVERLOADED" else 0
-        return min(requested, _MAX_RETRY_AFTER) + _random.uniform(0, limit)
-
-    def timeout(self, tries: int = 0) -> float:
-        """Return the seconds to wait for a response after so many failed attempts. They double once all nodes were tried."""
-        first = min(max(_FIRST, 2 * self.latency), _LEAST / 2)
-        return first * 2.0 ** min(tries // self._count_nodes(), 6) if tries else first
-
-    def _count_nodes(self) -> int:
-        return sum(len(_addresses.get(e) or [e]) for e in self.endpoints)
-
-    def attempt(
-        self, method: str, body: _Body, timeout: float, probe: bool = False, interrupter: Optional[_Interrupter] = None,
-        until: float = math.inf, first: Optional[_FirstAttempt] = None,
-    ) -> Dict[str, Any]:
-        """Call the best node, or read a path of it (no body). If it fails, the next request goes to another one.
-
-        A node that rejects a probe with OVERLOADED has not failed.
-        A probe does not wait for a connection search, because all holders would search at once during an election.
-        During a connection search, the timeout applies first to the wait for a connection, and then to the request.
-        That extends the attempt to the time until at most.
-        If first is still open, this attempt continues it.
-        """
-        endpoint, sent, found = self._best(), _now(), first.take_connection() if first else None
-        try:
-            if first and found:
-                endpoint, sent, timeout = first.endpoint, first.sent, max(0.05, timeout - (sent - first.sent))
-            elif not probe and self._search.is_active():
-                found = self._search.take(endpoint, timeout, interrupter)
-                until, sent = max(until, sent + timeout), _now()
-                timeout = max(0.05, min(max(timeout, 1.5 * self._search.latency), until - sent))
-                self._extended_until = max(self._extended_until, sent + timeout)
-                endpoint = endpoint if found else self._best()
-            answer = self.exchange(endpoint, method, body() if callable(body) else body, timeout, interrupter, found=found)
-        except ConchError as e:
-            slow_handshake = isinstance(e.__cause__, _ConnectTimeout) and self.served > sent  # the node serves its open connections
-            if e.code not in _REPEAT:
-                self._record_response(endpoint, sent)
-            elif not (probe and e.code == "OVERLOADED") and not isinstance(e.__cause__, InterruptedError) and not slow_handshake:
-                self._avoid(endpoint, e, sent)
-            self._update_search(e, sent)
-            raise
-        self._record_response(endpoint, sent)
-        return answer
-
-    def send_first(self, first: _FirstAttempt, prepare: _Prepare) -> Optional[_Connection]:
-        """Send a request on an idle connection, and return the connection. None: that is not possible without waiting."""
-        endpoint = self._best()
-        connection = None if self._search.is_active() else self._idle.take(endpoint)
-        if not connection:
-            return None
-        try:
-            body = prepare()
-            data, headers = _encode(body) if body else b"", self._headers(endpoint)
-        except Exception:  # the request's own code runs into the same error, and reports it
-            data = b""
-        if not data:
-            self._keep_idle(endpoint, connection)
-            return None
-        first.endpoint, first.sent = endpoint, _now()
-        try:
-            connection.stream.set_timeout(0)
-            connection.send("POST", _in_cell(_path_of(first.method), self.cell), headers, data)
-        except (OSError, ValueError):
-            connection.close()
-            return None
-        return connection
-
-    def receive_first(self, first: _FirstAttempt, connection: _Connection) -> None:
-        """Read a response that has arrived, without waiting. Anything but a success stays with the connection, for attempt."""
-        try:
-            text = connection.receive()
-        except (OSError, ValueError):
-            return
-        answer = _parse_answer(200, text) if text else None
-        if answer is not None and "code" not in answer:
-            first.response, connection.received = answer, None
-            self._heard, self.rejection = _now(), ""
-            self._keep_idle(first.endpoint, connection)
-            self._record_response(first.endpoint, first.sent)
-
-    def _keep_idle(self, endpoint: str, connection: _Connection) -> None:
-        self._idle.put(endpoint, connection)
-        if self.closed.is_set:  # after put, because the client may be closed at any moment
-            self.close_idle()
-
-    def _update_search(self, error: ConchError, sent: float) -> None:
-        """Search after a second without success at a single endpoint, unless attempts fail so quickly that retries are as fast."""
-        if error.code == "OVERLOADED" or len(self.endpoints) > 1:
-            self._search.stop()
-        elif error.code in _REPEAT and not isinstance(error.__cause__, InterruptedError):
-            if _now() - sent > _SEARCH_INTERVAL and _now() - min(sent, self._failing_since) >= _FIRST - _TIMER_ERROR:
-                self._search.activate()
-
-    def _probe_new_connection(self, endpoint: str, interrupter: _Interrupter) -> bool:
-        """Report whether a new connection has reached a node with a quorum, and is now idle. Probes take turns among the addresses."""
-        connection = self._check_connection((endpoint, _rotate_addresses(endpoint)), interrupter)
-        if connection:
-            _failed_addresses.pop(connection.address, None)
-            self._idle.put(endpoint, connection)
-        return connection is not None
-
-    def _check_connection(
-        self, route: _Route, interrupter: Optional[_Interrupter], found: Optional[_Connection] = None, standby: bool = False,
-    ) -> Optional[_Connection]:
-        """Return a new connection, or found, once a node with a quorum has responded on it. None: a proxy keeps no connection."""
-        with contextlib.closing(_IdleConnections()) as separate:
-            self.exchange(route[0], "WhoAmI", {}, _LEAST, interrupter, idle=separate, only=route[1], found=found, standby=standby)
-            return separate.take(route[0])
-
-    def check_standby(self, route: _Route, standby: Optional[_Connection], interrupter: _Interrupter) -> Optional[_Connection]:
-        """Return a standby that works: the given one, or a new one."""
-        return self._check_connection(route, interrupter, standby, True)
-
-    def routes(self) -> List[_Route]:
-        """Return a route to each node, the best first."""
-        routes: List[_Route] = []
-        for endpoint in sorted(self.endpoints, key=lambda e: _failed.get(e, -math.inf)):
-            routes += [(endpoint, _format_address(a[4])) for a in _best_addresses(endpoint)] or [(endpoint, "")]
-        return list(dict.fromkeys(routes))
-
-    def give_up_connections(self) -> None:
-        """Stop using the connections that may have stalled."""
-        _disrupted[self._best()] = _now()
-        self.close_idle()
-
-    def keep_alive(
-        self, route: _Route, body: Mapping[str, Any], timeout: float, interrupter: _Interrupter, failover: bool,
-        found: Optional[_Connection],
-    ) -> Dict[str, Any]:
-        """Send a keep-alive to one node, on the connection found if there is one. Silence is no failure of that node.
-
-        In a failover, the request otherwise takes a new connection. For a single endpoint without an address, a search finds it.
-        """
-        endpoint, address = route
-        if failover and not address and len(self.endpoints) == 1:
-            self._search.activate()
-            found = self._search.take(endpoint, timeout, interrupter)
-        sent, only = _now(), address if failover else ""
-        try:
-            answer = self.exchange(endpoint, "KeepAlive", body, timeout, interrupter, polling=True, only=only, found=found)
-        except ConchError as e:
-            if e.code in _REPEAT and not isinstance(e.__cause__, (socket.timeout, InterruptedError)):
-                self._avoid(endpoint, e, sent)
-            raise
-        if endpoint == self._best():
-            self._record_response(endpoint, sent)
-        return answer
-
-    def prefer(self, route: _Route, slower: List[_Route]) -> None:
-        """End a failover: forget the failures of a node that has responded, and avoid slower nodes."""
-        self._recovered = _now()
-        for endpoint, address in slower:
-            _failed[endpoint] = _failed_addresses[address] = _now()
-        _failed.pop(route[0], None)
-        _failed_addresses.pop(route[1], None)
-
-    def poll(self, method: str, body: Optional[Mapping[str, Any]], timeout: float, interrupter: _Interrupter) -> Optional[Dict[str, Any]]:
-        """Send a request that a node answers only after a change. None: it timed out or was interrupted, which is no failure.
-
-        A poll without a body is optional, and may raise _OutOfDescriptors.
-        """
-        endpoint = interrupter.endpoint = self._best()
-        interrupter.sent = _now()
-        try:
-            return self.exchange(endpoint, method, body, timeout, interrupter, polling=True)
-        except ConchError as e:
-            if isinstance(e.__cause__, (socket.timeout, InterruptedError)):
-                return None
-            if e.code in _REPEAT:
-                self._avoid(endpoint, e, interrupter.sent)
-            raise
-
-    def read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Dict[str, Any]:
-        """Send one request for past events. A history may be slow on a healthy node, so a timeout does not count against the node."""
-        timeout = deadline - _now()
-        answer = self.poll(method, body, timeout, _Interrupter(_Event())) if timeout > 0 else None
-        if answer is None:
-            raise ConchError("UNAVAILABLE", "the history was not read in time")
-        self.history_served = _now()
-        return answer
-
-    def identify_new_connection(self) -> Dict[str, Any]:
-        """Call WhoAmI with the current client certificate. Open connections keep the certificate that they began with."""
-        with contextlib.closing(_IdleConnections()) as separate:
-            return self.exchange(self._best(), "WhoAmI", {}, self.timeout(), idle=separate)
-
-    def has_left(self, poll: _Interrupter) -> bool:
-        """Report whether requests go to another node than a long poll did. After a failure, a name or a proxy leads to another."""
-        return bool(poll.endpoint) and (poll.endpoint != self._best() or _disrupted.get(poll.endpoint, -math.inf) > poll.sent)
-
-    def _record_response(self, endpoint: str, sent: float) -> None:
-        self.served, self._failing_since = _now(), math.inf
-        self.latency = max(self.served - sent, self.latency / 2)
-        self._search.wake()
-        before, self._serving = self._serving, endpoint
-        if before and before != endpoint:
-            _log_later(logging.INFO, "switched from node %s to node %s", before, endpoint)
-        if endpoint != self.endpoints[0]:
-            self._check_better_nodes(endpoint)
-
-    def _check_better_nodes(self, serving: str) -> None:
-        """Now and then, check in the background whether a node that is listed before the serving one has recovered."""
-        long_ago = _now() - _RETURN_INTERVAL
-        if self._return_checked > long_ago or self.closed.is_set or not self._return_checks.has_free_slot():
-            return
-        better = [e for e in itertools.takewhile(serving.__ne__, self.endpoints) if _failed.get(e, math.inf) <= long_ago]
-        if better:
-            self._return_checked = _now()
-            self._return_checks.submit(_Job(functools.partial(self._return_to_first, better)))
-
-    def _return_to_first(self, endpoints: List[str]) -> None:
-        """Forget the failure of the first of these nodes that has the cell and a quorum, so that the next requests go there."""
-        for endpoint in endpoints:
-            with contextlib.suppress(ConchError):
-                connection = self._check_connection((endpoint, ""), None)
-                _failed.pop(endpoint, None)
-                if connection:
-                    self._keep_idle(endpoint, connection)
-                return
-
-    def _avoid(self, endpoint: str, error: ConchError, sent: float) -> None:
-        """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
-        _log_later(logging.INFO if self._failing_since == math.inf else logging.DEBUG, "a request to node %s failed: %s", endpoint, error)
-        if sent < self._recovered:
-            return
-        if endpoint == self._best():
-            self.node_failed = _now()
-        _failed[endpoint] = _disrupted[endpoint] = _now()
-        self._failing_since = min(self._failing_since, _now())
-        self.close_idle()
-        if any(a[4][0] != _host_of(endpoint) for a in _addresses.get(endpoint, [])):  # the name may have moved
-            with contextlib.suppress(RuntimeError):  # the process may start no more threads
-                _look_up(endpoint, 0)
-
-    def _best(self) -> str:
-        """Return the node that never failed, or whose last failure is the oldest."""
-        endpoints = self.endpoints
-        return min(endpoints, key=lambda e: _failed.get(e, -math.inf)) if endpoints[0] in _failed else endpoints[0]
-
-    def exchange(
-        self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None, only: str = "",
-        found: Optional[_Connection] = None, standby: bool = False,
-    ) -> Dict[str, Any]:
-        """Send a request to one node, and return its response.
-
-        idle replaces the client's own idle connections, and the request then waits for no other connection attempt.
-        With found, the request takes that connection. With only, it otherwise takes a new connection to that address.
-        With standby, a new connection tells the node that the client does not need it yet.
-        The Host header has the endpoint's name, by which a proxy may route. A node that does not know the name gets its IP address.
-        """
-        request = endpoint, method, body, timeout, interrupter, polling, idle, only, standby
-        host_as_address = body is None and endpoint in self._unknown_hosts
-        try:
-            return self._round_trip(*request, host_as_address, found)
-        except ConchError as e:
-            if body is not None or host_as_address or e.code != "PERMISSION_DENIED" or "--allow-host" not in e.message:
-                raise
-            rejection = e
-        self._unknown_hosts.add(endpoint)
-        try:
-            return self._round_trip(*request, True)
-        except ConchError as e:
-            if "definite" in e.details:  # a node has responded
-                raise
-            self._unknown_hosts.discard(endpoint)
-            if e.code in _REPEAT:
-                raise
-            raise rejection from e  # a proxy routes by name, so the node's error has the remedy
-
-    def _round_trip(
-        self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter], polling: bool, idle: Optional[_IdleConnections], only: str, standby: bool,
-        host_as_address: bool, found: Optional[_Connection] = None,
-    ) -> Dict[str, Any]:
-        if self._process != os.getpid():
+    async def result(self, blocking: bool) -> _Message:
+        await _wait_for((self,), None, blocking)
+        if not self.is_set:
             raise _forked()
-        verb, path, data = "GET", method, b""
-        if body is not None:
-            verb, path, data = "POST", _path_of(method), _encode(body)
-        optional = polling and body is None
-        pool = idle or (self._idle_polls if optional else self._idle)
-        try:
-            headers = self._headers(endpoint)
-            kept = found or (None if only else pool.take(endpoint))
-            tls = None if kept else self.credentials.tls(standby)
-        except (OSError, ValueError) as e:  # they are being renewed
-            raise ConchError("UNAVAILABLE", f"the access token or the certificate cannot be read: {e}") from e
-        connection, address = kept, ""
-        try:
-            if not connection:
-                with contextlib.closing(_Dialer(self.credentials.server_name)) if idle else contextlib.nullcontext(self._dialer) as dialer:
-                    connection = dialer.connect(endpoint, only, tls, timeout, interrupter, optional, pool, self.timeout())
-            address = connection.address
-            if host_as_address:
-                headers["Host"] = address
-            if interrupter:
-                interrupter.was_sent = True
-            with interrupter.attached(connection.stream.shut_down) if interrupter else contextlib.nullcontext():
-                status, text = connection.request(verb, _in_cell(path, self.cell), headers, data, timeout)
-        except BaseException as e:
-            if connection:
-                connection.close()
-            if not isinstance(e, (OSError, ValueError, http.client.HTTPException)):
-                raise
-            closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
-            if closed and method not in _UNREPEATABLE:
-                return self._round_trip(endpoint, method, body, timeout, interrupter, polling, idle, only, standby, host_as_address)
-            if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
-                _failed_addresses[address] = _now()
-            reason = str(e) or repr(e)
-            if isinstance(e, ConnectionResetError) and self._heard == -math.inf and not self.credentials.uses_tls():
-                reason = "connection closed: if the cluster uses TLS, set CONCH_CACERT"
-            if isinstance(e, ssl.SSLCertVerificationError) and self.credentials.cluster_key:
-                reason = _WRONG_KEY
-            raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {reason}") from e
-        reusable = connection.reusable
-        try:
-            return self._decode(endpoint, address, method, status, text)
-        except ConchError as e:
-            if e.code in _REPEAT and e.code != "OVERLOADED":  # in the pool, even briefly, it would lead another thread to this bad node
-                reusable = False
-            raise
-        finally:
-            if reusable:
-                pool.put(endpoint, connection)
-            else:
-                connection.close()
-            if self.closed.is_set:  # after put, because the client may be closed at any moment
-                self.close_idle()
-
-    def _headers(self, endpoint: str) -> Dict[str, str]:
-        host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
-        headers, token = {"Host": host, "Content-Type": "application/json"}, self.credentials.token()
-        if token:
-            if not self.credentials.may_send_token(_host_of(endpoint)):
-                raise ConchError("INVALID_ARGUMENT", f"the access token does not go to {endpoint} without TLS: set CONCH_CACERT")
-            headers["Authorization"] = "Bearer " + token
-        return headers
-
-    def _decode(self, endpoint: str, address: str, method: str, status: int, text: bytes) -> Dict[str, Any]:
-        """Return the JSON of a response, or raise the error that it reports."""
-        answer = _parse_answer(status, text)
-        if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
-            _failed_addresses[address] = _now()
-        if answer is None:
-            from_gateway = status in (502, 503, 504)  # a proxy may have answered
-            if not from_gateway and _is_cut_short(status, text):
-                raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} ended its response early")
-            code = "UNKNOWN_OUTCOME" if from_gateway else "INTERNAL"
-            raise ConchError(code, f"{endpoint} answered {status} {text[:200]!r}, which is not of Conch")
-        self._heard = _now()
-        if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
-            named = _read_endpoints(",".join(answer["endpoints"]))
-            ordered = [*(e for e in self._listed if e in named), *named, *self.endpoints]
-            self.endpoints = list(dict.fromkeys(ordered))[:_MAX_NODES]
-            self._search.stop()
-            raise ConchError("UNAVAILABLE", answer["message"], answer)
-        if answer.get("code") == "INVALID_ARGUMENT":
-            unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])
-            if unknown:
-                raise _unsupported(endpoint, re.split('["/]', unknown[0])[-2], answer)
-        if answer.get("code") == "UNAUTHENTICATED":
-            self.rejection = answer.get("message", "")
-        if status != 200 or "definite" in answer:  # an answer that took long has begun with 200
-            raise ConchError(answer.get("code", "INTERNAL"), answer.get("message", str(answer)), answer)
-        self.rejection = ""
-        return answer
+        if self.error:
+            raise self.error
+        return self.response
 
 
-def _path_of(method: str) -> str:
-    return f"/text/conch.v1.{_SERVICES.get(method, 'Conch')}/{method}"
+class _Call(_Task):
+    """A request without a session, which is safe to repeat."""
 
+    def __init__(self, dispatcher: _Dispatcher, operation: str, fields: _Message) -> None:
+        super().__init__(dispatcher)
+        self._operation, self._fields = operation, fields
+        self.outcome = _Outcome()
 
-def _max_transfer(body: Mapping[str, Any]) -> int:
-    """Return the seconds that a write may need to reach a node, the leader, and then the other nodes. It is 0 for a small write."""
-    return 3 * len(_encode(body)) // _SLOW_LINK
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        return self._operation, self._fields
 
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        self.dispatcher.finish(self)
+        self.outcome.succeed(response.get(operation, {}))
 
-def _unsupported(endpoint: str, feature: str, answer: Mapping[str, Any]) -> ConchError:
-    return ConchError("NOT_ENABLED", f"{endpoint} runs a version that does not support {feature!r} in requests: upgrade all nodes", answer)
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        self.on_rejection(error)
 
+    def on_rejection(self, error: ConchError) -> None:
+        self.dispatcher.finish(self)
+        self.outcome.fail(error)
 
-# ---- _hold_state.py ----
-# The part of a hold that keep-alives and long polls need: its session, its deadlines and why it has ended.
-
-class _HoldState:
-    """What the cluster knows of one claim, and whether the claim is over. No method sends a request."""
-
-    def __init__(self, transport: _Transport, options: _Options, on_end: Callable[[], None]) -> None:
-        self.transport = transport
-        self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
-        self.session = ""
-        self.opened = math.inf  # when the session was opened
-        self.renewing = False  # the monitor keeps the session alive
-        self.deadline = math.inf  # until when the session is safe
-        self.renewed = -math.inf  # when the newest acknowledged keep-alive was sent
-        self._extending = threading.Lock()  # only worker threads take it
-        self.max_hold_deadline = math.inf  # when at_most ends the hold
-        self.token = 0  # until it is held
-        self.method = "Acquire" if self.kind == "locks" else "Campaign"
-        self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
-        self.ended = _Event()
-        # The code and text of an end that the cluster has reported. The claim ends as soon as the reason is known, or overdue.
-        self.reported_end: Optional[Tuple[str, str]] = None
-        self.reason_unknown = False  # the loss was reported without its cause, so the release asks again
-        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
-        self._transferring = False  # a transfer is in flight, or has succeeded
-        self._on_end = on_end
-
-    def is_live(self) -> bool:
-        """Report whether the claim is still requested or held. A deadline that has passed ends it."""
-        if not self._reasons:
-            now = _now()
-            if now >= self.deadline:
-                rejection = self.transport.rejection
-                why = f"the cluster rejects the credential: {rejection}" if rejection else "the cluster was not reached in time"
-                self.end("SESSION_OVER", why)
-            elif now >= self.max_hold_deadline:
-                self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
-        return not self._reasons
-
-    def extend(self, sent: float) -> None:
-        """Count the deadline from when an acknowledged keep-alive was sent. After the deadline, that does not bring the claim back."""
-        with self._extending:
-            if self.is_live() and sent > self.renewed:
-                self.renewed, self.deadline = sent, sent + self.ttl * _SAFE
-
-    def end(self, code: str, why: str) -> None:
-        """End the claim for its user, with the first reason. Its keep-alives stop."""
-        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the long poll was faster than the response
-            code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
-        self._reasons.setdefault("first", (code, why))
-        self.ended.set()
-        self._on_end()
-
-    def end_if_reported(self) -> None:
-        """Stop waiting for the reason why the cluster has ended the claim or its session."""
-        if self.reported_end and self.is_live():
-            self.reason_unknown = True
-            self.end(*self.reported_end)
-
-    def compare(self) -> Dict[str, Any]:
-        """Return the condition of a transaction that the claim is held."""
-        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
-
-
-# ---- _observer.py ----
-# Finds out that the cluster has ended a hold, and why.
-
-_REPOLL_DELAY = 3.0, 12.0  # seconds before a long poll follows a failover: its handshake can wait, since the probe notices a loss too
-
-
-class _Observer:
-    """Follows one hold with a long poll, if the client has one to spare, and checks it when the client probes."""
-
-    def __init__(self, hold: _HoldState) -> None:
-        self.hold = hold
-        self.interrupter = _Interrupter(hold.ended)  # of the long poll for the grant, and then of that for the end of the claim
-        self._poll: Optional[_Job[None]] = None
-        self._poll_due = math.inf
-        self._revision = ""  # up to which the claim is known to be held
-
-    def granted(self, revision: str) -> None:
-        self._revision, self._poll_due = revision, _now() + _POLL_DELAY
-
-    def start_poll_if_due(self, pool: _Pool) -> float:
-        """Return when to be called again, apart from the monitor's regular ticks."""
-        if _now() < self._poll_due:
-            return self._poll_due
-        if (not self._poll or self._poll.done.is_set) and pool.has_free_slot():
-            self._poll = pool.submit(_Job(self._listen))
+    def inspect(self, now: float) -> float:
+        if now < self.give_up_at():
+            return self.give_up_at()
+        self.on_rejection(self.timeout_error())
         return math.inf
 
-    def follow(self) -> None:
-        """Move the long poll to the node that the client's other requests go to."""
-        if self.hold.transport.has_left(self.interrupter):
-            self.interrupter.interrupt()
 
-    def expire(self) -> None:
-        """End the claim because the cluster has ended its session."""
-        self._end_after_lookup("SESSION_OVER", "the cluster has ended the session", self._end_with_operator_reason)
+class _PlanCall(_Call):
+    """A request PlanRun, which says who calls and when. The cluster compares that time with its own clock."""
 
-    def revoke(self) -> None:
-        """End the claim because the cluster has taken its grant away, although its session lives."""
-        self._end_after_lookup("NOT_HOLDER", "another may hold it", lambda until: self._ask_for_end(until - _now()))
-
-    def _end_after_lookup(self, code: str, why: str, end_with_reason: Callable[[float], None]) -> None:
-        """Stop the keep-alives, and end the claim. A short lookup of the reason comes first, on another thread."""
-        hold = self.hold
-        known, hold.reported_end, hold.renewing = hold.reported_end, (code, why), False
-        until = _now() + min(hold.ttl / 6, hold.transport.timeout())  # includes the queue, so that slow lookups do not add up
-
-        def look_up() -> None:
-            try:
-                with contextlib.suppress(ConchError):
-                    if _now() < until:
-                        end_with_reason(until)
-            finally:
-                hold.end_if_reported()
-
-        if not hold.token:
-            hold.end_if_reported()
-        elif not known and hold.is_live():
-            _workers().loss_reasons.submit(_Job(look_up), inline=True)
-
-    def _end_with_operator_reason(self, until: float) -> None:
-        reason = self.read_operator_reason(until)
-        if reason:
-            self.hold.end("SESSION_OVER", reason)
-
-    def verify(self, timeout: float) -> None:
-        """Read whether the claim is still held, and end it if not. It raises ConchError if no node with a quorum answers."""
-        hold = self.hold
-        token, held = hold.token, None
-        try:  # this read needs no permission
-            session = hold.transport.attempt("ShowSession", {"session": hold.session}, timeout, probe=True)["session"]
-            held = hold.name in session.get(hold.kind, [])
-        except ConchError as e:
-            if e.code in _RENEWED:
-                raise
-            if token and e.code.startswith("SESSION_"):
-                self.expire()
-                return
-        if token and not held:
-            try:
-                self._ask_for_end(timeout)
-            except ConchError as e:
-                hold.reason_unknown = e.code in _REPEAT and e.code != "OVERLOADED"
-                raise
-            finally:
-                if held is False and not hold.reported_end:  # also if the request for the reason was rejected
-                    hold.end("NOT_HOLDER", "another may hold it")
-
-    def _listen(self) -> None:
-        with contextlib.suppress(ConchError, _OutOfDescriptors):
-            self._poll_until_released()
-            self._ask_for_end(self.hold.transport.timeout())
-        self._poll_due = _now() + _PROBE
-
-    def _poll_until_released(self) -> None:
-        hold = self.hold
-        path = _path(hold.kind, hold.name) + "?after="
-        while not hold.ended.is_set:
-            try:
-                shown = hold.transport.poll(path + self._revision, None, _LISTEN, self.interrupter)
-            except ConchError as e:
-                if e.code in ("LOCK_NOT_FOUND", "NOT_FOUND"):
-                    return
-                if e.code not in _REPEAT:
-                    raise
-                shown = None
-            if not shown:
-                hold.ended.wait(_random.uniform(*_REPOLL_DELAY))
-                continue
-            holders = shown["lock"].get("holders", []) if "lock" in shown else [shown["election"].get("leader", {})]
-            if not any(h.get("token") == str(hold.token) for h in holders):
-                return
-            self._revision = shown["revision"]
-            hold.ended.wait(len(holders) / 200)  # many may hold it, and come and go
-
-    def _ask_for_end(self, timeout: float) -> None:
-        """Repeat the claim, whose answer says how it has ended. It raises ConchError if no node with a quorum answers."""
-        hold = self.hold
-        if hold.ended.is_set:
-            return
-        try:
-            hold.transport.attempt(hold.method, hold.request, timeout, probe=True)
-        except ConchError as e:
-            if e.code.startswith("CLAIM_"):
-                hold.end(e.code, e.message)
-            elif e.code.startswith("SESSION_"):
-                self.expire()
-            elif e.code in _RENEWED:
-                raise
-
-    def read_operator_reason(self, until: float) -> Optional[str]:
-        """Return who has ended the session and why, if an operator did and the history says so in time."""
-        hold = self.hold
-        method = "LockHistory" if hold.kind == "locks" else "ElectionHistory"
-        deadline = min(until, _now() + hold.transport.timeout())
-        with contextlib.suppress(ConchError):
-            for tenure in hold.transport.read_history(method, {"name": hold.name, "limit": 100}, deadline).get("tenures", []):
-                if tenure["token"] == str(hold.token) and tenure.get("reason"):
-                    operator = tenure.get("by") or tenure.get("byIdentity", "")
-                    return f"its session was ended by an operator ({operator}): {tenure['reason']}"
-        return None
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        caller = {key: value for key, value in _labels().items() if key in ("host", "user")}
+        return self._operation, {**caller, **self._fields, "calledUnixMs": _wall_clock()}
 
 
-# ---- _multiplexer.py ----
-# Lets one thread make the first attempts of many concurrent lock requests and releases.
-#
-# With a thread for each request, most of a busy client's CPU time goes to handing the interpreter lock from thread to thread.
-# Greenlets have no such cost, and Windows has no poll, so there each request keeps its worker.
+class _ResizeCall(_Call):
+    """A late copy of a resize would undo a later resize, so the request is sent again only after a definite rejection."""
 
-_MIN_CONCURRENCY = 4  # jobs in a pool, below which a thread for each request is as cheap
-_TICK_MILLIS = 1  # for which a new request may wait behind open ones; a wake-up by a socket would make callers do I/O
+    _checked_link: Optional[_Link] = None  # has just led to a node with a quorum
+    _may_take_effect = False
 
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        if link is not self._checked_link:
+            return "whoAmI", {}
+        self._checked_link, self._may_take_effect = None, True
+        operator = "@".join([_labels()[key] for key in ("user", "host") if key in _labels()])
+        return self._operation, {**self._fields, "by": operator.encode()[:128].decode(errors="ignore")}
 
-class _Lane:
-    """The requests of one pool. Each lane has its own limit, so that no release waits behind new requests."""
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        if operation == "whoAmI":
+            self._checked_link = link
+        else:
+            super().on_response(link, operation, response)
 
-    def __init__(self, pool: _Pool) -> None:
-        self.pool = pool
-        self.queue: deque[Tuple[_Job[Any], _FirstAttempt]] = deque()  # one entry for each caller that waits
-        self.started: Dict[_Job[Any], None] = {}  # the jobs that have left the queue, and are not done
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        if operation == "whoAmI":  # the resize gets the same error, if the error matters
+            self._checked_link = link
+        else:
+            super().on_error(link, operation, error)
 
+    def may_retry(self, error: ConchError) -> bool:
+        self._may_take_effect = self._may_take_effect and not error.details.get("definite")
+        return _is_transient(error) and not self._may_take_effect
 
-class _OpenRequest(NamedTuple):
-    lane: _Lane
-    job: _Job[Any]
-    first: _FirstAttempt
-    connection: _Connection
-    due: float  # when a worker thread takes over
+    def on_link_lost(self) -> None:
+        if self._may_take_effect:
+            self.on_rejection(self.timeout_error())
 
-
-class _Multiplexer:
-    """Repeats these steps while it has requests:
-
-    1. Send the queued requests on idle connections.
-    2. Wait for responses. After a success, run the request's job, which then has nothing to wait for.
-    3. Give all other jobs to their pool, with the open connection if there is one. Retries and failover happen only there.
-    """
-
-    def __init__(self, transport: _Transport, requests: _Pool, releases: _Pool) -> None:
-        self._transport = transport
-        self.requests, self.releases = _Lane(requests), _Lane(releases)
-        self._open: Dict[int, _OpenRequest] = {}  # by file descriptor
-        self._pool = _Pool(1)
-        self._running = False
-        self._changed = _Event()
-
-    def submit(self, lane: _Lane, job: _Job[_T], first: _FirstAttempt, inline: bool) -> _Job[_T]:
-        """Queue a job, like _Pool.submit."""
-        useful = self._running or (lane.pool.busy() >= _MIN_CONCURRENCY and hasattr(select, "poll") and not _green())
-        if not useful or sys.is_finalizing():
-            return lane.pool.submit(job, inline)
-        lane.queue.append((job, first))
-        if self._running:
-            self._changed.set()
-        elif self._pool.submit(_Job(self._run)).was_cancelled:  # the process can start no thread
-            lane.pool.submit(job, inline)
-        return job
-
-    async def request(self, job: _Job[_T], first: _FirstAttempt, blocking: bool) -> _T:
-        """Return the result of a job, like _Pool.run."""
-        try:
-            await _wait_for((self.submit(self.requests, job, first, blocking).done,), None, blocking)
-        finally:
-            job.cancel()
-        return job.result()
-
-    def _run(self) -> None:
-        poller = select.poll()
-        while self.requests.queue or self.releases.queue:  # a caller may have seen _running just before it was cleared
-            self._running = True
-            try:
-                while self._open or self.requests.queue or self.releases.queue:
-                    self._changed = _Event()
-                    self._send(self.releases, poller)
-                    self._send(self.requests, poller)
-                    if self._open:
-                        self._receive(poller)
-                    elif self.requests.queue or self.releases.queue:  # the pools have all jobs that the limit allows
-                        self._changed.wait()
-            finally:
-                self._running = False
-
-    def _send(self, lane: _Lane, poller: select.poll) -> None:
-        while lane.queue and len(lane.started) < _MAX_REQUESTS:
-            job, first = lane.queue.popleft()
-            prepare, first.prepare = first.prepare, None
-            if not prepare or job.done.is_set:  # the job was submitted twice, or cancelled
-                continue
-            lane.started[job] = None
-            connection = self._transport.send_first(first, prepare)
-            if connection:
-                self._open[connection.stream.fileno()] = _OpenRequest(lane, job, first, connection, first.sent + first.max_wait)
-                poller.register(connection.stream.fileno(), select.POLLIN)
-            else:
-                self._hand_over(lane, job, first)
-
-    def _receive(self, poller: select.poll) -> None:
-        ready = [descriptor for descriptor, _ in poller.poll(_TICK_MILLIS)]
-        for descriptor in ready:
-            request = self._open[descriptor]
-            self._transport.receive_first(request.first, request.connection)
-        now = _now()
-        overdue = [descriptor for descriptor, request in self._open.items() if now >= request.due]
-        finished: List[_Job[Any]] = []
-        for descriptor in dict.fromkeys(ready + overdue):
-            lane, job, first, connection, due = self._open.pop(descriptor)
-            poller.unregister(descriptor)
-            if first.response is None:
-                first.hand_over(connection)
-            if first.response is None or _now() >= due:  # after a late response, the job may send a keep-alive
-                self._hand_over(lane, job, first)
-                continue
-            del lane.started[job]
-            if job.run():
-                finished.append(job)
-        for job in finished:  # only now, because each woken caller competes for the interpreter lock
-            job.done.set()
-
-    def _hand_over(self, lane: _Lane, job: _Job[Any], first: _FirstAttempt) -> None:
-        def run() -> None:
-            has_run = job.run()
-            connection = first.take_connection()  # a job that was cancelled has left its request open
-            if connection:
-                connection.close()
-            del lane.started[job]
-            self._changed.set()
-            if has_run:
-                job.done.set()
-
-        lane.pool.submit(_Job(run), inline=True)
-
-
-# ---- _retry_log.py ----
-# Reports the errors that a call retries, which its caller never sees.
-
-_WARNING_INTERVAL = 30.0  # seconds after which the same cause is logged again
-
-
-class _RetryLog:
-    """Logs a new cause at once, and a lasting cause at a low rate. Threads that race for it may both log."""
-
-    def __init__(self) -> None:
-        self._cause, self._logged_at = "", -math.inf
-
-    def warn(self, message: str, name: str, error: BaseException, traceback: bool = False) -> None:
-        """Log a warning. message has one placeholder for the name, and one for the error."""
-        cause = _describe_error(error)
-        if cause != self._cause or _now() - self._logged_at >= _WARNING_INTERVAL:
-            self._cause, self._logged_at = cause, _now()
-            _log_later(logging.WARNING, message, name, cause, error=error if traceback else None)
-
-
-def _describe_error(error: BaseException) -> str:
-    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    def timeout_error(self) -> ConchError:
+        if self._may_take_effect:
+            return ConchError("UNKNOWN_OUTCOME", "the node has not responded, so the request may or may not take effect")
+        return super().timeout_error()
 
 
 # ---- _credential_expiry.py ----
-# Warns a holder that its credential is about to expire.
+# Warns a holder or waiter that its credential is about to expire.
 
 _MIN_NOTICE = 30.0  # seconds; a JWT gets no more, because its file is usually renewed shortly before its end
 _MAX_NOTICE = 14 * 24 * 3600.0
 
 
 class _CredentialExpiry:
-    """Asks the cluster once for the lifetime of each credential, and again when a warning is due."""
-
-    def __init__(self, transport: _Transport) -> None:
-        self._transport = transport
+    def __init__(self) -> None:
         self._credential: object = None  # the token, or the TLS context of the certificate, that the other attributes describe
-        self._check_due = 0.0
         self._notice = 0.0  # the remaining lifetime from which on the client warns
+        self._warn_at = -math.inf  # at the earliest
 
-    def check(self, name: str) -> None:
-        """Warn if the credential expires soon. name is a lock at risk."""
-        try:
-            token = self._transport.credentials.token()
-            credential = token or self._transport.credentials.certificate()
-            if not credential or (credential == self._credential and _now() < self._check_due):
-                return
-            if token:
-                answer = self._transport.attempt("WhoAmI", {}, self._transport.timeout(), probe=True)
-            else:
-                answer = self._transport.identify_new_connection()
-        except (ConchError, OSError, ValueError):
-            return  # the next call tries again
-        left = int(answer.get("expiresInMs", 0)) / 1000 or math.inf
-        if credential != self._credential:
-            is_jwt = token and not answer.get("credential")
-            self._credential, self._notice = credential, max(_MIN_NOTICE, 0 if is_jwt else min(left / 3, _MAX_NOTICE))
-        if left > self._notice:
-            self._check_due = _now() + left - self._notice
-        else:
-            self._check_due = _now() + max(_MIN_NOTICE, left / 2)
-            kind = "credential" if token else "client certificate"
-            _log_later(logging.WARNING, "the %s expires in %.0f s: renew it, or %r will be lost", kind, left, name)
-
-
-# ---- _keep_alive.py ----
-# One keep-alive, with its copies to several nodes.
-
-class _KeepAlive:
-    """Renews sessions of the same TTL with the first response of any node, however late it is.
-
-    In a failover, that response makes the client avoid the nodes that are still silent, or that it would try first. Each of them
-    gets its place back if it responds within the next second. Without any response no silent node is avoided, because the cluster
-    may be electing a leader.
-    """
-
-    def __init__(
-        self, transport: _Transport, observers: List[_Observer], number: int, routes: List[_Route], failover: bool,
-        standby: Optional[_Connection], on_answer: Callable[[], None],
-    ) -> None:
-        """standby is the connection for the only route, if there is one."""
-        self._transport, self.observers = transport, observers
-        self._failover, self._standby, self._on_answer = failover, standby, on_answer
-        self._ranking = transport.routes()
-        self.overdue = False
-        self._body = {"sessions": [{"session": o.hold.session, "number": number} for o in observers]}
-        self._sent = _now()
-        self._stopped = _Event()
-        self._routes = routes
-        self._lock = threading.Lock()  # guards the next two attributes
-        self._open = {i: _Interrupter(self._stopped) for i in range(len(routes))}  # by the index of the route
-        self.answered = False
-        self.error: Optional[ConchError] = None  # of the first route
-        self.decided = _Event()  # a node has responded, or all copies have failed
-
-    def start(self, pool: _Pool) -> None:
-        for index in range(len(self._routes)):
-            pool.submit(_Job(functools.partial(self._send_copy, index)), inline=True)
-
-    def awaited_routes(self, since: float) -> List[_Route]:
-        """Return the routes that have not responded yet, if the keep-alive was sent after a time."""
-        return [self._routes[i] for i in list(self._open)] if self._sent > since else []
-
-    def end_when_useless(self, pool: _Pool) -> None:
-        """End the open copies in the background, a second after no session can gain from them any more."""
-
-        def supervise() -> None:
-            needed = True
-            while needed and self._open:
-                needed = not self.answered and any(o.hold.is_live() and o.hold.renewed < self._sent for o in self.observers)
-                self._stopped.wait(_FIRST)
-            self._stopped.set()
-            for interrupter in list(self._open.values()):
-                interrupter.interrupt()
-
-        if self._open:
-            pool.submit(_Job(supervise))
-
-    def _send_copy(self, index: int) -> None:
-        route, timeout = self._routes[index], min(self.observers[0].hold.ttl * _SAFE, _LISTEN)
-        answer = None
-        try:
-            answer = self._transport.keep_alive(route, self._body, timeout, self._open[index], self._failover, self._standby)
-        except ConchError as e:
-            if index == 0:
-                self.error = e
-        finally:
-            with self._lock:
-                del self._open[index]
-                if answer is not None:
-                    self._accept(route, answer)
-                if self.answered or not self._open:
-                    self.decided.set()
-
-    def _accept(self, route: _Route, answer: Dict[str, Any]) -> None:
-        if self._failover or self.overdue:
-            ahead = self._ranking[: self._ranking.index(route)] if route in self._ranking else []
-            self._transport.prefer(route, [] if self.answered else ahead + [self._routes[i] for i in self._open])
-        if self.answered:
-            return
-        self._on_answer()
-        alive = {a["session"] for a in answer.get("alive", [])}
-        lost = set(answer.get("lost", []))  # the cluster has not extended the time that these holders have to stop
-        for observer in self.observers:
-            if observer.hold.session in lost:
-                observer.revoke()
-            elif observer.hold.session in alive:
-                observer.hold.extend(self._sent)
-                observer.follow()
-            else:
-                observer.expire()
-        self.answered = True
-
-
-# ---- _standby.py ----
-# The idle connection to another node, with which a holder needs no TLS handshake to survive a failover.
-
-_STANDBY_DELAY = 3.0  # seconds before a standby is opened, on average
-_MAX_STANDBY_DELAY = 300.0  # to which that delay grows while no standby can be opened, or none lasts
-_STANDBY_CHECK = 30.0  # seconds between checks, which is less than the idle timeouts of nodes and of common load balancers
-
-
-class _Standby:
-    """Only a keep-alive takes the standby, which then becomes an ordinary connection.
-
-    HTTP responses do not name their node. Behind a load balancer, the standby may therefore lead to the node that is in use.
-    """
-
-    def __init__(self, transport: _Transport) -> None:
-        self._transport = transport
-        self._lock = threading.RLock()  # guards the next three attributes
-        self._connection: Optional[_Connection] = None  # also None during a check
-        self._due = math.inf  # of the next call of maintain; infinite until a keep-alive is acknowledged
-        self._interrupter = _Interrupter(_Event())  # of maintain; close replaces it
-        self._route: _Route = "", ""  # of the connection
-        self._tls: Optional[ssl.SSLContext] = None  # a renewed certificate yields another context; each request has its own token
-        self._delay = _STANDBY_DELAY
-        self._failures = 0  # of attempts in a row, each of which goes to the next node
-        self.acknowledged = -math.inf  # when a keep-alive was last acknowledged
-
-    def route(self) -> Optional[_Route]:
-        return self._route if self._connection else None
-
-    def is_needed(self) -> bool:
-        """Report whether the node in use has failed since the last keep-alive, or requests now go to the standby's node."""
-        if not self._connection:
+    def is_due(self, link: _Link, now: float) -> bool:
+        """Report whether the credential of a link expires soon, and was not reported recently."""
+        credential, left = link.token or link.tls_context, link.credential_expires - now
+        if left == math.inf:
             return False
-        routes = self._transport.routes()
-        return self._transport.node_failed > self.acknowledged or (len(routes) > 1 and routes[0] == self._route)
+        if credential != self._credential:
+            is_jwt = link.token and not link.token.startswith("conch_")
+            self._credential, self._warn_at = credential, -math.inf
+            self._notice = max(_MIN_NOTICE, 0 if is_jwt else min(left / 3, _MAX_NOTICE))
+        return now >= self._warn_at and (left <= self._notice or link.credential_expires_soon)
 
-    def acknowledge(self) -> None:
-        """Record that a session was renewed. Short calls never get that far."""
-        with self._lock:
-            self.acknowledged = _now()
-            if self._due == math.inf:
-                self._open_later()
-
-    def take(self, route: _Route) -> Optional[_Connection]:
-        with self._lock:
-            connection = self._connection if route == self._route else None
-            if connection:
-                self._connection, self._due = None, math.inf
-            return connection
-
-    def close(self) -> None:
-        """Do without a standby until the next keep-alive is acknowledged."""
-        with self._lock:
-            self._interrupter.stopped.set()
-            self._interrupter.interrupt()
-            self._drop()
-            self._interrupter, self._due, self._delay = _Interrupter(_Event()), math.inf, _STANDBY_DELAY
-
-    def next_maintenance(self) -> float:
-        """Drop a standby that its node has closed, and return when maintain is due."""
-        with self._lock:
-            if self._connection and self._connection.stream.has_ended():
-                self._drop()
-                self._open_later()
-            return self._due
-
-    def maintain(self) -> None:
-        """Open, check or replace the standby."""
-        with self._lock:
-            if self._due > _now():
-                return
-            old, self._connection, interrupter = self._connection, None, self._interrupter
-        new = None
-        with contextlib.suppress(ConchError, OSError, ValueError):
-            new = self._check(old, interrupter)
-        if old and new is not old:
-            old.close()
-        with self._lock:
-            self._connection, self._failures = new, 0 if new else self._failures + 1
-            if interrupter.stopped.is_set:
-                self._drop()
-            elif new:
-                self._due, self._delay = _now() + _STANDBY_CHECK, _STANDBY_DELAY if new is old else self._delay
-            else:
-                self._open_later()
-
-    def _check(self, old: Optional[_Connection], interrupter: _Interrupter) -> Optional[_Connection]:
-        if not old:
-            routes = self._transport.routes()
-            others = [route for route in routes if route[1] != routes[0][1]] or routes[:1]  # a single address may be a load balancer
-            self._route = others[self._failures % len(others)]
-        tls, old_tls = self._transport.credentials.tls(), self._tls
-        self._tls = tls
-        connection = self._transport.check_standby(self._route, old if tls is old_tls else None, interrupter)
-        if connection:
-            self._route = self._route[0], connection.address
-        return connection
-
-    def _open_later(self) -> None:
-        self._due = _now() + self._delay * _random.uniform(0.25, 1.75)
-        self._delay = min(1.5 * self._delay, _MAX_STANDBY_DELAY)
-
-    def _drop(self) -> None:
-        if self._connection:
-            self._connection.close()
-            self._connection = None
+    def warn(self, link: _Link, now: float, name: str) -> None:
+        """name is a lock at risk."""
+        left = max(0.0, link.credential_expires - now)
+        self._warn_at = now + max(_MIN_NOTICE, left / 2)
+        kind = "credential" if link.token else "client certificate"
+        _log_later(logging.WARNING, "the %s expires in %.0f s: renew it, or %r will be lost", kind, left, name)
 
 
-# ---- _sessions.py ----
-# Keeps the sessions of a client alive, and checks that their locks are still held.
+# ---- _engine.py ----
+# The thread that owns all sockets, timers and tasks of a client. Callers append to its inbox, and wait.
+#
+# It is a native thread, also under asyncio, gevent and eventlet, so a blocked event loop costs no lock. It runs no code of the user,
+# and takes no mutex. It starts with the first call, and ends when the client has been idle for a while. It repeats these steps:
+#
+# 1. Run the functions in the inbox.
+# 2. Inspect the holds and tasks, at least once a second: give back abandoned holds, and end what has timed out.
+# 3. Send the requests, keep-alives and probes that are due.
+# 4. Wait for the sockets, and hand the responses to the tasks.
 
-_BATCH_PROBE = 1.0  # seconds between the checks of a client that has locks without a long poll
-_MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
-_MAX_COMPARES = 128  # in one transaction, as the cluster allows
-_MAX_UPKEEP = 64  # keep-alives in flight, of which there is one for each TTL, the probe, and the standby's check
-_MAX_COPIES = 7  # of one keep-alive
-_MAX_OPENING_COPIES = 2  # for a session that is being opened, because each of those has keep-alives of its own
-
-
-class _Sessions:
-    """The periodic requests for the holds of a client. The monitor calls schedule, which starts those that are due.
-
-    A keep-alive and the probe take turns, so that they need only one connection. In a failover, the probe leaves the new node's
-    connection to the keep-alives, because a probe that times out closes its connection.
-    """
-
-    def __init__(self, transport: _Transport) -> None:
-        self._transport = transport
-        self._pool = _Pool(_MAX_UPKEEP, _LONG_LINGER)
-        self._copies = _Pool(_MAX_COPIES * _MAX_UPKEEP, _LONG_LINGER)  # of keep-alives
-        self._expiry = _CredentialExpiry(transport)
-        self.standby = _Standby(transport)
-        self._failing = False  # a keep-alive has failed or is overdue, and none was acknowledged since
-        self._overdue: List[_KeepAlive] = []  # the recent ones since the last acknowledgement
-        self._renewal_began = -math.inf  # of the last keep-alive, until one is acknowledged
-        self._probed = _Event()  # set unless the first request of a probe is in progress
-        self._probed.set()
-        self._running: Dict[Union[float, str], _Job[None]] = {}  # by TTL for keep-alives, and otherwise by the name of the job
-        self._numbers = itertools.count(1)  # of keep-alives
-        self._probe_due = 0.0
-        self._probe_failures = 0  # in a row
-        self._first_probed = 0  # the index of the hold with which a round of probes begins
-        self.may_batch = True  # until the cluster refuses: a batch needs permission to observe both locks and elections
-
-    def schedule(self, observers: List[_Observer], on_done: Callable[[], None]) -> float:
-        """Start the requests that are due for the holds of these observers, and return when the next one is due."""
-        self._running = {key: job for key, job in self._running.items() if not job.done.is_set}
-        groups: Dict[float, List[_Observer]] = {}
-        for observer in observers:
-            groups.setdefault(observer.hold.ttl, []).append(observer)
-        due = math.inf
-        for ttl, group in groups.items():
-            renewal = min(o.hold.deadline for o in group) - ttl * (_SAFE - 1 / 3)  # a third of the TTL after the last one was sent
-            if ttl == min(groups) and self.standby.is_needed():
-                renewal = -math.inf
-            if ttl not in self._running and renewal <= _now():
-                self._renewal_began = _now()
-            due = min(due, self._start_if_due(ttl, renewal, functools.partial(self._keep_alive, group), on_done))
-        probe = max(self._probe_due, min(o.hold.opened for o in observers) + self._probe_interval(observers))
-        if self.standby.acknowledged < probe:
-            probe = max(probe, self._renewal_began + _PROBE)
-        due = min(due, self._start_if_due("probe", probe, functools.partial(self._probe, observers), on_done))
-        if self._renewal_began == -math.inf and not self._transport.closed.is_set:
-            due = min(due, self._start_if_due("standby", self.standby.next_maintenance(), self.standby.maintain, on_done))
-        return due
-
-    def _start_if_due(self, key: Union[float, str], due: float, work: Callable[[], None], on_done: Callable[[], None]) -> float:
-        if key not in self._running:
-            if due > _now():
-                return due
-            job = self._running[key] = _Job(work)
-            job.done.wakers[on_done] = None
-            self._pool.submit(job, inline=True)
-        return math.inf
-
-    def _keep_alive(self, observers: List[_Observer]) -> None:
-        self.renew(observers, _MAX_COPIES)
-
-    def renew(self, observers: List[_Observer], max_copies: int = _MAX_OPENING_COPIES) -> bool:
-        """Send a keep-alive for sessions of the same TTL: to the best node, and after a failure to the standby, and then to the others.
-
-        False: the keep-alive has failed or is overdue, and the next one is due. The response to an overdue keep-alive still counts.
-        """
-        ttl, transport = observers[0].hold.ttl, self._transport
-        due, timeout = _now(), min(ttl / 3, max(ttl / 6, 2 * transport.latency))
-        if not self._failing and (not self._probed.wait(timeout) or transport.node_failed > due):
-            self._begin_failover()  # the probe has used up the time of a first keep-alive
-        route = self.standby.route() if self._failing or self.standby.is_needed() else None
-        standby = route and self.standby.take(route)
-        if route and standby:  # it has half of the remaining time, or less if it may lead to the same node
-            self._failing, left = True, min(o.hold.deadline for o in observers) - _now()
-            routes, timeout = [route], min(left / 2, _PROBE if len(transport.routes()) > 1 else _FIRST)
-        else:
-            routes = self._failover_routes(observers[0])[:max_copies] if self._failing else transport.routes()[:1]
-        failover, overdue, batches = self._failing or bool(standby), _now() + timeout, []
-        for i in range(0, len(observers), _MAX_KEEP_ALIVES):
-            part, number = observers[i : i + _MAX_KEEP_ALIVES], next(self._numbers)
-            batches.append(_KeepAlive(transport, part, number, routes, failover, None if i else standby, self._acknowledge))
-        for batch in batches:
-            batch.start(self._copies)
-        for batch in batches:
-            batch.overdue = not batch.decided.wait(overdue - _now())
-            batch.end_when_useless(self._copies)
-        failed = next((batch for batch in batches if not batch.answered), None)
-        if failed and failed.overdue:
-            self._overdue = [*self._overdue[-_MAX_UPKEEP:], failed]
-            if not failover:  # otherwise the failover goes on, unless a late response has ended it
-                self._begin_failover()
-        elif failed:
-            self._handle_failure(failed)
-            _pause(_jitter(min(1.0, ttl / 20)))
-        return not failed
-
-    def _begin_failover(self) -> None:
-        if not self._failing:
-            self._failing = True
-            self._transport.give_up_connections()
-
-    def _failover_routes(self, observer: _Observer) -> List[_Route]:
-        """Return the nodes that have no recent keep-alive of a session in progress. Another one would only add load."""
-        since, routes = _now() - min(observer.hold.ttl / 2, _LEAST), self._transport.routes()
-        awaited = [route for batch in self._overdue if observer in batch.observers for route in batch.awaited_routes(since)]
-        others = [route for route in routes if route not in awaited]
-        if len(self._transport.endpoints) > 1:
-            return others or routes[:1]
-        return [(routes[0][0], ""), *(others if len(routes) > 1 else [])]  # a single endpoint may be a load balancer
-
-    def _acknowledge(self) -> None:
-        self._failing, self._overdue, self._renewal_began = False, [], -math.inf
-        self.standby.acknowledge()
-
-    def _handle_failure(self, failed: _KeepAlive) -> None:
-        error = failed.error
-        self._failing = not error or error.code != "OVERLOADED"
-        if error and error.code not in _RENEWED:
-            for observer in failed.observers:
-                observer.hold.end(error.code, error.message)
-
-    def _probe_interval(self, observers: List[_Observer]) -> float:
-        locks = sum(1 for o in observers if o.hold.token and o.hold.kind == "locks")
-        return _BATCH_PROBE if self.may_batch and locks > _MAX_LOCK_POLLS else _PROBE
-
-    def _probe(self, observers: List[_Observer]) -> None:
-        """Check with linearizable reads that the node has a quorum and that the locks are held, whatever long polls deliver."""
-        began, first = _now(), self._first_probed
-        timeout = min(2 * self._transport.timeout(self._probe_failures), _PROBE_TIMEOUT)  # outlasts an election
-        held = [o for o in observers[first:] + observers[:first] if o.hold.token]
-        self._probe_due = began + self._probe_interval(observers)
-        self._probed = _Event()
-        try:
-            try:
-                (held or observers)[0].verify(timeout)
-            finally:
-                self._probed.set()
-            for observer in observers:
-                observer.follow()
-            for i in range(1, len(held), _MAX_COMPARES):
-                self._verify(held[i : i + _MAX_COMPARES], timeout, self.may_batch and len(held) > _MAX_LOCK_POLLS)
-            self._probe_failures = 0
-            self._expiry.check((held or observers)[0].hold.name)
-        except ConchError as e:
-            if e.code == "OVERLOADED":  # begin the next round elsewhere, so that every holder gets its turn
-                self._probe_due, self._probe_failures, self._first_probed = _now() + _PROBE, 0, _random.randrange(len(observers))
-                return
-            self.may_batch = self.may_batch and e.code in _RENEWED
-            self._probe_failures += 1
-            self._probe_due = _now() + _jitter(min(_PAUSE * self._probe_failures, _MAX_PAUSE))
-
-    def _verify(self, observers: List[_Observer], timeout: float, batches: bool) -> None:
-        """End the holds that the cluster has ended. One transaction checks many, and bisection finds the lost ones."""
-        observers = [o for o in observers if o.hold.is_live()]
-        if len(observers) <= 4 or not batches:
-            for observer in observers:
-                observer.verify(timeout)
-        elif not self._transport.attempt("Txn", {"compares": [o.hold.compare() for o in observers]}, timeout, probe=True).get("succeeded"):
-            for half in observers[: len(observers) // 2], observers[len(observers) // 2 :]:
-                self._verify(half, timeout, batches)
+# Times are seconds.
+_MAX_TICK = 1.0  # the machine may have been suspended, or a caller may have been interrupted before it woke the engine
+_MIN_INSPECTION_PAUSE = 0.01
+_LINGER = 5.0  # for which the thread of an idle client waits for more work; its connection stays open after that
+_MIN_STALL = 0.5  # by which the thread must be late for the process to count as stalled
+_READABLE, _WRITABLE = 1, 4  # POLLIN and POLLOUT
 
 
-# ---- _runtime.py ----
-# What the calls of one client share: its transport, its limits and the upkeep of its sessions.
+class _Inspected(Protocol):
+    """A hold, from its request until it is closed."""
 
-_MIN_WAITERS = 4  # of a client for one lock that may always queue in the cluster
+    name: str
+
+    def inspect(self, now: float) -> float: ...
 
 
-class _Runtime:
-    """The queues of a client in one process. Its threads and connections do not grow with the number of callers."""
+class _Wakeup:
+    """A pair of sockets that ends the engine's wait. They close with the last reference, so no caller writes to a reused descriptor."""
 
-    def __init__(self, transport: _Transport) -> None:
-        self.transport = transport
-        self.max_polls = max(1, min(_MAX_POLLS, _descriptor_limit() // 4))
-        self.requests = _Pool(_MAX_REQUESTS)
-        self.releases = _Pool(_MAX_REQUESTS)  # so that no release waits behind new requests
-        self.multiplexer = _Multiplexer(transport, self.requests, self.releases)
-        self.checks = _Pool(_MAX_CHECKS, _LONG_LINGER)  # of watches
-        self.waiters = _Pool(self.max_polls)
-        self.polls = _Pool(self.max_polls)  # of leaders and watches
-        self.lock_polls = _Pool(min(_MAX_LOCK_POLLS, self.max_polls))
-        self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
-        self.sessions = _Sessions(transport)
-        self.separate_until = -math.inf  # until when sessions open without their claims
-        # Each function warns of a lock request that the client still tries to withdraw in the background.
-        self.unconfirmed: Dict[Callable[[], None], None] = {}
-        self._credential_log = _RetryLog()
+    def __init__(self) -> None:
+        pair: Tuple[Any, Any] = getattr(_socket, "socketpair", socket.socketpair)()  # Windows has only the second
+        self.reader, self.writer = pair
+        self.writer.setblocking(False)
+        self.close = _when_collected(self, _close_sockets, *pair)
 
-    def warn_if_unauthenticated(self, name: str, error: ConchError) -> None:
-        """Report that a watch or a lock request waits for a valid credential. All calls of a client share one rate limit."""
-        if error.code == "UNAUTHENTICATED":
-            self._credential_log.warn("%r: %s; retrying until the credential is accepted", name, error)
+
+def _when_collected(target: object, function: Callable[..., None], *arguments: object) -> Callable[[], object]:
+    """Call a function once, when the target is garbage collected or the result is called. Exit handlers may still use a client."""
+    finalizer: Any = weakref.finalize(target, function, *arguments)
+    finalizer.atexit = False
+    return functools.partial(finalizer)
+
+
+def _close_sockets(*sockets: Any) -> None:
+    for one in sockets:
+        one.close()
+
+
+class _Engine:
+    """The methods up to _run are for any thread, and follow the rules in _events."""
+
+    def __init__(self, settings: _Settings, closed: _Event) -> None:
+        self.settings, self.process = settings, os.getpid()
+        self.closed = closed  # the client is closed
+        self.dispatcher = _Dispatcher(settings, self.post)
+        self.holds: Dict[_Inspected, None] = {}  # callers add to it
+        self._inbox: deque[Tuple[Callable[..., object], Tuple[Any, ...]]] = deque()
+        self._running = _unpatched("_thread", "allocate_lock")()  # held by the engine's thread
+        self._select = _unpatched("select", "select" if sys.platform == "win32" else "poll")  # epoll would be shared with a forked child
+        self._wakeup: Optional[_Wakeup] = None
+        self._is_asleep = False
+        self._is_orphaned = False  # the program has no reference to the client any more
+        self._active_at = -math.inf  # when the client last had work
+        self._due = math.inf  # by when the thread should begin its next step
+        self._stall = -math.inf, 0.0  # the end and the length of the longest recent stall
+        self._expiry = _CredentialExpiry()
+        _engines_of_process.add(self)
 
     def check_open(self) -> None:
-        if self.transport.closed.is_set:
+        if self.process != os.getpid():
+            raise _forked()
+        if self.closed.is_set:
             raise _client_closed()
 
-    def disconnect(self) -> None:
-        self.sessions.standby.close()
-        self.transport.disconnect()
-
-    def polls_for(self, kind: str) -> _Pool:
-        """Return the pool for the long poll of a held lock or a leadership."""
-        return self.lock_polls if kind == "locks" and self.sessions.may_batch else self.polls
-
-    async def request(self, work: Callable[[], _T], blocking: bool) -> _T:
-        """Return the result of work, which sends requests."""
+    async def call(self, operation: str, fields: _Message, blocking: bool, kind: Type[_Call] = _Call) -> _Message:
+        """Return the response to a request without a session."""
         self.check_open()
-        return await self.requests.run(work, blocking)
+        call = kind(self.dispatcher, operation, fields)
+        self.post(self._start_call, call, until=call.outcome if blocking else None)
+        return await call.outcome.result(blocking)
+
+    def add_hold(self, hold: _Inspected) -> None:
+        """Look after a hold, whatever becomes of its caller."""
+        self.holds[hold] = None
+        self.require_thread()
+
+    def require_thread(self) -> None:
+        if not self._ensure_thread():
+            raise RuntimeError("conch cannot start a thread: the process is at its limit, or is exiting")
+
+    def post(self, function: Callable[..., object], *arguments: object, until: Optional[_Event] = None) -> None:
+        """Have the engine call a function. If the process cannot run the engine's thread, the caller stands in until the event is set."""
+        if self.process != os.getpid():
+            return
+        self._inbox.append((function, arguments))
+        if self._ensure_thread():
+            self._wake()
+        elif until:
+            self._stand_in(until)
+
+    def orphan(self) -> None:
+        """Close the connection as soon as no hold needs it."""
+        self._is_orphaned = True
+        if self._running.locked() or self.dispatcher.router.links:
+            self.post(self._note_stall)  # any function wakes the engine
+
+    def stalled_for(self, since: float) -> float:
+        """Return the length of the longest stall of this process after a time. The engine may not have continued yet."""
+        end, length = self._stall
+        return max(_now() - self._due, length if end > since else 0.0)
+
+    def _wake(self) -> None:
+        wakeup = self._wakeup
+        if self._is_asleep and wakeup:
+            self._is_asleep = False
+            try:
+                wakeup.writer.send(b"!")
+            except BlockingIOError:  # the engine has yet to read the earlier bytes
+                pass
+
+    def _ensure_thread(self) -> bool:
+        if sys.is_finalizing():  # the interpreter has stopped all other threads
+            return False
+        if self._running.locked():
+            return True
+        _workers().bind_loop()
+        return _start_native_thread(self._run)
+
+    def _stand_in(self, until: _Event) -> None:
+        if sys.is_finalizing():  # the engine's thread has stopped, usually while it waited for its sockets
+            while not until.is_set:
+                self._step(until)
+        elif self._running.acquire(False):
+            try:
+                while not self._is_idle():
+                    self._step(until)
+            finally:
+                self._running.release()
+
+    def _run(self) -> None:
+        while (self._inbox or self.holds) and self._running.acquire(False):  # a caller may have posted just before the release
+            try:
+                self._serve()
+            finally:
+                self._wakeup, self._due = None, math.inf
+                self._running.release()
+
+    def _serve(self) -> None:
+        router = self.dispatcher.router
+        self._active_at = _now()
+        while not self._is_idle() or _now() < self._active_at + (0 if self._is_retired() else _LINGER):
+            try:
+                self._step(None)
+            except Exception as e:  # the end of this thread would cost all locks
+                _log_later(logging.ERROR, "internal error; reconnecting", error=e)
+                for link in router.links[:]:
+                    router.drop(link, e)
+                _ThreadSleeper().sleep(0.1)
+        for link in router.links[:]:
+            if self._is_retired() or link is not router.current:
+                router.drop(link, None)
+
+    def _is_idle(self) -> bool:
+        return not (self._inbox or self.holds or self.dispatcher.tasks)
+
+    def _is_retired(self) -> bool:
+        return self._is_orphaned or self.closed.is_set
+
+    def _step(self, until: Optional[_Event]) -> None:
+        dispatcher, router = self.dispatcher, self.dispatcher.router
+        if not self._wakeup:
+            self._wakeup = _Wakeup()
+            self._receive(self._wakeup, 0)  # the node may have closed the connection of an idle client
+        self._note_stall()
+        for _ in range(min(len(self._inbox), _MAX_IN_FLIGHT)):
+            function, arguments = self._inbox.popleft()
+            function(*arguments)
+            del function, arguments  # they would keep a client alive during the wait
+        now = _now()
+        if now >= dispatcher.inspect_at:
+            self._inspect(now)
+        due = min(dispatcher.tick(now), dispatcher.inspect_at)
+        for link in router.links[:]:
+            try:
+                link.flush()
+            except (OSError, ValueError) as e:
+                router.drop(link, e)
+                due = now
+        if not self._is_idle():
+            self._active_at = now
+        if not dispatcher.tasks and self._is_retired():
+            router.disconnect()
+        if (until and until.is_set and sys.is_finalizing()) or (self._is_idle() and (until or self._is_retired())):
+            return
+        self._due = max(due, now)
+        self._is_asleep = True
+        self._receive(self._wakeup, 0 if self._inbox else max(0.0, due - _now()))
+
+    def _note_stall(self) -> None:
+        now = _now()
+        late, self._due = now - self._due, now
+        if late >= _MIN_STALL:
+            end, length = self._stall
+            self._stall = now, max(late, length if now - end < length else 0.0)
+            self.dispatcher.router.resumed = now
+
+    def _receive(self, wakeup: _Wakeup, timeout: float) -> None:
+        links = self.dispatcher.router.links[:]
+        ready = self._wait_for_sockets(wakeup.reader.fileno(), links, timeout)
+        self._is_asleep = False
+        if wakeup.reader.fileno() in ready:
+            wakeup.reader.recv(4096)
+        for link in links:
+            if link.descriptor in ready and not link.is_closed:
+                self.dispatcher.router.read(link)
+
+    def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
+        if sys.platform == "win32":
+            writers = [link.descriptor for link in links if link.wants_to_write()]
+            return sum(self._select([wakeup, *[link.descriptor for link in links]], writers, writers, timeout), [])
+        poll = self._select()
+        poll.register(wakeup, _READABLE)
+        for link in links:
+            poll.register(link.descriptor, _READABLE | _WRITABLE if link.wants_to_write() else _READABLE)
+        return [descriptor for descriptor, _ in poll.poll(timeout * 1000)]
+
+    def _inspect(self, now: float) -> None:
+        dispatcher, link = self.dispatcher, self.dispatcher.router.current
+        dispatcher.inspect_at = now + _MAX_TICK
+        dispatcher.renewals.deadline = min([hold.inspect(now) for hold in list(self.holds)], default=math.inf)
+        due = min([task.inspect(now) for task in list(dispatcher.tasks)], default=math.inf)
+        dispatcher.inspect_at = max(now + _MIN_INSPECTION_PAUSE, min(dispatcher.inspect_at, due, dispatcher.renewals.deadline))
+        if link and not link.is_closed and dispatcher.renewals.sessions and self._expiry.is_due(link, now):
+            if dispatcher.router.has_new_credential(link):
+                dispatcher.router.renew_credential(link)
+            else:
+                for hold in list(self.holds)[:1]:
+                    self._expiry.warn(link, now, hold.name)
+
+    def _start_call(self, call: _Call) -> None:
+        self.dispatcher.start(call)
+        if self.closed.is_set:
+            call.on_client_closed()
+
+    def shut_down(self, done: _Event) -> None:
+        """End the tasks of a closed client, and close its connections. A with statement that is still running connects again."""
+        for task in list(self.dispatcher.tasks):
+            task.on_client_closed()
+        if not self.dispatcher.tasks:
+            self.dispatcher.router.disconnect()
+        done.set()
+
+    def leave_to_parent(self) -> None:
+        """Close the sockets that a forked child has inherited."""
+        for link in self.dispatcher.router.links:
+            link.close()
+        if self._wakeup:
+            self._wakeup.close()
 
 
-class _Runtimes:
-    """Gives each process that uses a client a runtime of its own, because a forked process must not use its parent's connections."""
+class _Engines:
+    """Gives each process that uses a client an engine of its own, because a forked process must not use its parent's connection."""
 
     def __init__(self, settings: _Settings) -> None:
-        self._settings = settings.endpoints, settings.credentials, settings.cell, _Event()
-        self._runtimes: Dict[int, _Runtime] = {}  # by process ID
+        self.settings, self.closed = settings, _Event()
+        self._engines: Dict[int, _Engine] = {}  # by process ID
+        _when_collected(self, _orphan_engines, self._engines)
 
     @property
-    def current(self) -> _Runtime:
+    def current(self) -> _Engine:
         process = os.getpid()
-        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime(_Transport(*self._settings)))
+        return self._engines.get(process) or self._engines.setdefault(process, _Engine(self.settings, self.closed))
 
-    @property
-    def transport(self) -> _Transport:
-        return self.current.transport
+
+def _orphan_engines(engines: Dict[int, _Engine]) -> None:
+    for engine in list(engines.values()):
+        engine.orphan()
+
+
+def _leave_engines_to_parent() -> None:
+    for engine in list(_engines_of_process):
+        engine.leave_to_parent()
+    _engines_of_process.clear()
+
+
+def _finish_background_closes() -> None:
+    end = _now() + _EXIT_TIMEOUT
+    for engine in [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]:
+        for done in list(engine.dispatcher.background_closes.values()):
+            done.wait(end - _now())
+
+
+_engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
+atexit.register(_finish_background_closes)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_leave_engines_to_parent)
+
+
+# ---- _hold_state.py ----
+# The part of a hold that its tasks need: its grant, its deadlines, and why it has ended.
+
+class _HoldState:
+    """What the cluster knows of one claim, and whether the claim is over. Any thread may call the methods, which send no request."""
+
+    def __init__(self, engine: _Engine, options: _Options) -> None:
+        self.engine, self.options = engine, options
+        self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
+        self.session = ""
+        self.renewed = -math.inf  # when the request was sent from which the deadline counts
+        self.deadline = math.inf  # until when the session is safe; it applies once the hold has a token
+        self.max_hold_deadline = math.inf  # when at_most ends the hold
+
+        # The result of the request.
+        self.decided = _Event()  # the hold has a token or a failure, or has ended
+        self.failure: Optional[ConchError] = None
+        self.token = 0
+        self.names: List[str] = []  # of all granted locks
+        self.grant: Mapping[str, Any] = {}  # the response that granted the claim
+
+        # How it ends.
+        self.ended = _Event()
+        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
+        self._transferring = False  # a transfer is in flight, or has succeeded
+        self.closed = _Event()  # its caller need not wait any longer for the release or the withdrawal
+        self.withdrawn = _Event()  # the client has stopped trying to end the claim, which may be long after closed
+        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
+        self.left_behind = ""  # says what may stay held, because the cluster has not confirmed the withdrawal
+        self._warner: Dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
+
+    def is_live(self) -> bool:
+        """Report whether the claim is still requested or held. A deadline that has passed ends it."""
+        if self.token and not self._reasons:
+            now = _now()
+            if now >= self.deadline:
+                self.expire()
+            elif now >= self.max_hold_deadline:
+                self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
+        return not self._reasons
+
+    def expire(self) -> None:
+        """End the claim because no keep-alive was acknowledged in time."""
+        stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
+        if stall > self.ttl / 3:
+            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by a long call into C or a debugger"
+        elif rejection and rejection.code == "UNAUTHENTICATED":
+            why = f"the cluster rejects the credential: {rejection.message}"
+        else:
+            why = "the cluster was not reached in time"
+        self.end("SESSION_OVER", why)
+
+    def end(self, code: str, why: str) -> None:
+        """End the claim for its user, with the first reason. Its keep-alives stop."""
+        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the response to the transfer was lost
+            code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
+        self._reasons.setdefault("first", (code, why))
+        self.ended.set()
+        self.decided.set()
+
+    def kept_until(self) -> float:
+        """Return until when at most the cluster keeps the place of the hold, if it was lost and is never released."""
+        return self.deadline + self.options.session_ttl + float(self.options.fields.get("lockDelayMs", 0)) / 1000
+
+    def note_left_behind(self) -> None:
+        names, fields = ", ".join([item["name"] for item in self.options.items]), self.options.fields
+        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
+        self.left_behind = f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
+
+    def warn_if_left_behind(self) -> None:
+        """Log once what may stay held after the withdrawal."""
+        call = object()
+        if self.left_behind and self._warner.setdefault("first", call) is call:
+            _log_later(logging.WARNING, "%s", self.left_behind)
+
+    def mark_closed(self) -> None:
+        self.closed.set()
+
+
+# ---- _session.py ----
+# The task of one hold: it opens a session, makes the claim, follows the claim's events, and sends the holder's writes.
+
+_SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
+_MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
+_SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
+_SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
+
+
+class _Wait(NamedTuple):
+    """How a caller waits for a grant."""
+
+    began: float
+    seconds: Optional[float]  # None: forever
+    under: List[int]  # the tokens of the locks that the caller holds, and has named
+    enclosing: List[int]  # the same for the locks of its with statements
+
+
+class _Write(_Outcome):
+    """A request of a holder, which takes effect once."""
+
+    def __init__(self, operation: str, fields: _Message) -> None:
+        super().__init__()
+        self.operation, self.fields = operation, fields
+        self.sequence = 0  # a retry keeps it
+        self.was_rejected = False  # because the claim is over; it is repeated unless the session's state then says why
+
+
+class _Session(_Task):
+    """Each hold has a session of its own. When the hold ends, this task stops, and a _Closing continues with its attributes."""
+
+    def __init__(self, hold: _HoldState, wait: _Wait) -> None:
+        timeout = math.inf if wait.seconds is None else max(_SILENCE_TIMEOUT, wait.seconds)
+        super().__init__(hold.engine.dispatcher, timeout)
+        self._hold, self._wait, self.ttl = hold, wait, hold.ttl
+        self._operation = "acquire" if hold.kind == "locks" else "campaign"
+
+        # The session.
+        self.id = 0
+        self.opening = {"nonce": os.urandom(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
+        self.opening_links: List[_Link] = []  # that OpenSession was sent on
+        self.has_timed_out = False  # before it was open
+        self.link: Optional[_Link] = None  # on which the session was last opened or attached
+        self.sequence = 0  # of its last request that changes something
+        self.acknowledged = -math.inf
+        self._created = 0  # the Unix time in milliseconds that makes OpenSession with a claim safe to repeat
+        self._may_combine = self._is_easy_to_abandon() and self.began >= self.dispatcher.separate_until
+        self._was_combination_rejected = self._may_fill_quota = False
+        self._opened = math.inf
+        self._is_attached = False  # the current link gets its events, and none was missed
+        self._sent = -math.inf  # when the last request was sent
+
+        # The claim.
+        self.claim_sequence = 0  # of the claim that the cluster may have; 0: it has none
+        self._under = wait.under + wait.enclosing
+        self._is_claimed = False  # the cluster has queued or granted it
+        self._grant: Optional[_Message] = None
+        self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
+        self._writes: deque[_Write] = deque()  # one for each caller that waits
+
+    def _is_easy_to_abandon(self) -> bool:
+        """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
+        fields = self._hold.options.fields
+        return self.ttl <= _MAX_COMBINED_TTL and not fields.get("atLeastMs") and not fields.get("preempt")
+
+    def is_known_to(self, link: _Link) -> bool:
+        """Report whether the ID means this session on a link. A cluster that was rebuilt reuses IDs, so otherwise the nonce must tell."""
+        return self.link is not None and (link is self.link or link.life == self.link.life != 0)
+
+    def next_sequence(self) -> int:
+        self.sequence += 1
+        return self.sequence
+
+    def add_write(self, write: _Write) -> None:
+        self._writes.append(write)
+        self.dispatcher.advance(self)
+
+    def stop(self, error: ConchError) -> None:
+        """End the keep-alives, and fail the writes with an error."""
+        self.dispatcher.finish(self)
+        self.dispatcher.renewals.remove(self)
+        while self._writes:
+            self._writes.popleft().fail(type(error)(error.code, error.message))  # each caller adds its own traceback
+
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        if not self._hold.is_live():
+            return None
+        request: Optional[_Request] = None
+        if not self.id:
+            request = "openSession", self._open_request(link)
+        elif not self._is_attached:
+            request = "attachSession", {"session": self.id, "nonce": self.opening["nonce"]}
+        elif not self._is_claimed:
+            self.claim_sequence = self.claim_sequence or self.next_sequence()
+            request = self._operation, {**self._claim_fields(), "session": self.id, "sequence": self.claim_sequence}
+        elif self._writes:
+            write = self._writes[0]
+            write.sequence = write.sequence or self.next_sequence()
+            request = write.operation, {**write.fields, "session": self.id, "sequence": write.sequence, "acked": write.sequence - 1}
+        if request:
+            self._sent = _now()
+        return request
+
+    def _open_request(self, link: _Link) -> _Message:
+        self.opening_links = [*[earlier for earlier in self.opening_links if earlier.may_deliver()][:1], link]
+        if len(self.opening_links) == 1:  # otherwise an earlier request may have opened the session
+            self.acknowledged, self._created = _now(), _wall_clock()
+        self._may_fill_quota = bool(self.dispatcher.background_closes)
+        if not self._may_combine:
+            return self.opening
+        self.claim_sequence = self.sequence = 1
+        return {**self.opening, "createdUnixMs": self._created, self._operation: self._claim_fields()}
+
+    def _claim_fields(self) -> _Message:
+        """Return the claim without its session, and with the part of the wait that is left."""
+        fields, wait = self._hold.options.fields, self._wait
+        claim = {**fields, "labels": _with_defaults(fields.get("labels", {}), _labels())}
+        if self._under:
+            claim["under"] = self._under
+        if wait.seconds:
+            claim["waitMs"] = max(1, math.ceil((wait.began + wait.seconds - _now()) * 1000))
+        elif wait.seconds == 0:
+            claim["try"] = True
+        return claim
+
+    def may_retry(self, error: ConchError) -> bool:
+        return _is_transient(error) or (not self.id and error.code == "LIMIT_REACHED" and self._may_fill_quota)
+
+    def on_link_lost(self) -> None:
+        self._is_attached = False
+
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        result = response.get(operation, {})
+        if operation == "openSession":
+            self._on_opened(link, result)
+        elif operation == "attachSession":
+            self._on_attached(link, result)
+        elif operation == self._operation:
+            self._on_claim_state(result)
+        elif operation == "txn" and not result.get("succeeded") and not self._writes[0].was_rejected:
+            self._writes[0].was_rejected, self._is_attached = True, False
+        else:
+            self._writes.popleft().succeed(result)
+
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        if operation == "openSession":
+            self._on_open_error(error)
+        elif operation == "attachSession":
+            if error.code in _SESSION_ENDED:
+                self.on_session_end({})
+            else:  # such as a newer connection to the same node
+                self.dispatcher.router.drop(link, error)
+        elif operation == self._operation:
+            self._on_claim_error(error)
+        elif error.code in ("NOT_HOLDER", *_SESSION_ENDED) and not self._writes[0].was_rejected:
+            self._writes[0].was_rejected, self._is_attached = True, False
+        else:
+            self._writes.popleft().fail(error)
+
+    def on_rejection(self, error: ConchError) -> None:
+        if not self._hold.token:  # a holder has until its deadline
+            self._fail(error)
+
+    def inspect(self, now: float) -> float:
+        hold = self._hold
+        if hold.token or (self.id and self._wait.seconds is None and not self._under):
+            return math.inf  # such a waiter keeps its session and its place through an outage
+        due = max(hold.deadline, self._opened + self.ttl * _SAFE) if self.id else self.give_up_at()
+        if now < due:
+            return due
+        if self.id:
+            hold.expire()
+        else:
+            self.has_timed_out = True
+            self._fail(self.timeout_error())
+        return math.inf
+
+    def _fail(self, error: ConchError) -> None:
+        self.stop(error)
+        self._hold.failure = error
+        self._hold.decided.set()
+
+    def _on_opened(self, link: _Link, result: _Message) -> None:
+        hold, now = self._hold, _now()
+        self.id, self.link, self._opened = result["session"], link, now
+        self._is_attached = len(self.opening_links) == 1  # the events of an earlier request may have gone to another link
+        hold.session, hold.renewed, hold.deadline = str(self.id), self.acknowledged, self.acknowledged + self.ttl * _SAFE
+        self.dispatcher.renewals.add(self, now)
+        if now - self.acknowledged > self.ttl / 6:
+            self.dispatcher.renewals.renew_soon(self)
+        if self._was_combination_rejected:
+            self.dispatcher.separate_until = now + _SEPARATE_CLAIMS
+        if self._operation in result:
+            self._on_claim_state(result[self._operation])
+        elif result.get("claimError", {}).get("code") == "HELD":
+            self._on_claim_error(_error_of(result["claimError"]))
+        # Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
+
+    def _on_open_error(self, error: ConchError) -> None:
+        if error.details.get("definite") and len(self.opening_links) == 1:
+            self.opening_links, self.claim_sequence, self.sequence = [], 0, 0
+        if not self._may_combine or error.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
+            self._fail(error)
+            return
+        if error.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
+            _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", self._hold.name)
+        self._may_combine, self._was_combination_rejected = False, error.code != "INVALID_ARGUMENT"
+
+    def _on_attached(self, link: _Link, result: _Message) -> None:
+        if not self.is_known_to(link):
+            self.dispatcher.renewals.renew_soon(self)
+        self.link, self._is_attached = link, True
+        for state in [*result.get("claims", ()), *result.get("candidacies", ())]:
+            if state.get("sequence") == self.claim_sequence:
+                self._extend()
+                self._on_claim_state(state, is_fresh=True)
+                return
+        for event in result.get("ended", ()):
+            self.on_claim_event(event)
+        if self._hold.token:
+            self._hold.end("NOT_HOLDER", "another may hold it")
+        else:  # repeating the claim tells what has become of it
+            self._is_claimed, self._grant = False, None
+            self._extend()
+
+    def on_alive(self, sent: float) -> None:
+        self.acknowledged = max(self.acknowledged, sent)
+        if self._is_attached:  # a keep-alive is also acknowledged after a break, of which only the attach would tell
+            self._extend()
+            if self._grant and not self._hold.token:
+                self._hand_over(self._grant)
+                self._needed /= 2  # if responses are slow, that much may never remain
+
+    def _extend(self) -> None:
+        hold = self._hold
+        if hold.is_live():  # after the deadline, an acknowledgement does not bring the lock back
+            hold.renewed, hold.deadline = self.acknowledged, self.acknowledged + self.ttl * _SAFE
+
+    def on_claim_event(self, event: _Message) -> None:
+        if event.get("sequence") != self.claim_sequence:
+            return
+        if "error" in event:
+            self._on_claim_error(_error_of(event["error"]))
+        else:
+            self._on_claim_state(event.get("granted") or event["leads"])
+
+    def on_session_end(self, event: _Message) -> None:
+        by_operator = event.get("reason") == "END_ENDED"
+        why = re.sub(r"^session \d+", "its session", event["message"]) if by_operator else "the cluster has ended the session"
+        self._hold.end("SESSION_OVER", why)
+
+    def _on_claim_error(self, error: ConchError) -> None:
+        hold = self._hold
+        if hold.token:
+            hold.end(error.code, error.message)
+            return
+        if error.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK"):
+            self.claim_sequence, self._is_claimed = 0, False
+        if error.code == "DEADLOCK" and self._wait.seconds is not None and self._under != self._wait.under:
+            self._under = self._wait.under  # a caller with a timeout expects that, unless it has named the lock that it holds
+            self.dispatcher.advance(self)
+        elif error.code in ("HELD", "WAIT_TIMED_OUT"):
+            self._fail(NotGranted(error.code, f"{hold.name}: {_describe_rejection(error.details)}", error.details))
+        else:
+            self._fail(error)
+
+    def _on_claim_state(self, state: _Message, is_fresh: bool = False) -> None:
+        """Handle a queued or granted claim. is_fresh: the state is from an attach, which does not wait in the queue."""
+        hold, self._is_claimed = self._hold, True
+        if hold.token or "token" not in state:
+            return
+        fields, self._grant = hold.options.fields, state
+        ignored = [option for option in ("atLeastMs", "atMostMs") if option in fields and option not in state and not is_fresh]
+        if ignored or (fields.get("any") and len(state.get("names", ())) != 1):
+            self._fail(ConchError("NOT_ENABLED", f"the node has ignored {(ignored or ['any'])[0]!r} in the request: upgrade all nodes"))
+            return
+        if "atMostMs" in fields:  # the time that is left counts from sending the request, so the holder stops first
+            left, sent = state.get("atMostMs", 0) / 1000, self._sent if len(self.opening_links) == 1 or is_fresh else -math.inf
+            hold.max_hold_deadline = sent + left
+            if not is_fresh and _now() - sent > left / 20:
+                self._is_attached = False
+                self.dispatcher.advance(self)
+        self._hand_over(state)
+
+    def _hand_over(self, grant: _Message) -> None:
+        """Give the caller its lock, if enough of the session remains for work that begins now."""
+        hold, dispatcher = self._hold, self.dispatcher
+        if not self._is_attached or not hold.is_live():
+            return
+        if hold.deadline - _now() < self._needed:
+            dispatcher.renewals.renew_soon(self)
+            return
+        hold.names = grant["names"] if hold.options.fields.get("any") else [item["name"] for item in hold.options.items]
+        hold.name, hold.grant = hold.names[0], grant
+        hold.token = grant["token"]
+        dispatcher.renewals.deadline = min(dispatcher.renewals.deadline, hold.deadline)
+        dispatcher.inspect_at = min(dispatcher.inspect_at, hold.deadline, hold.max_hold_deadline)
+        hold.decided.set()
+
+
+# ---- _closing.py ----
+# The task that ends a hold in the cluster: it releases or cancels the claim, and closes the session.
+
+_MIN_CLOSE_WAIT = 1.0  # seconds for which a caller waits for a response, even after its session's deadline
+_MAX_WITHDRAWALS = 4096  # that a client retries in the background; further claims end with their TTL
+
+
+class _Closing(_Task):
+    """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background."""
+
+    def __init__(self, hold: _HoldState, session: _Session, steps: Sequence[_Request], reason: str, ends_claim: bool) -> None:
+        """steps precede CloseSession, which carries the reason. ends_claim: once they have succeeded, the session has nothing left."""
+        super().__init__(session.dispatcher)
+        self._hold, self._session, self._reason = hold, session, reason
+        self._steps = deque([(operation, {**fields, "sequence": session.next_sequence()}) for operation, fields in steps])
+        self._is_withdrawal = any([operation == "cancelClaim" for operation, _ in steps])  # until the cluster has confirmed it
+        self._ends_claim = ends_claim
+        self._is_in_background = False
+
+    def start(self) -> None:
+        self.dispatcher.start(self)
+        if not self._may_exist():
+            self._finish()
+        elif self._session.has_timed_out:  # the caller has waited long enough for this cluster
+            self._stop_waiting()
+        else:
+            self._release_caller_if_empty()
+
+    def _may_exist(self) -> bool:
+        """Report whether the cluster may have the session. Most calls in an outage never had a connection."""
+        return bool(self._session.id) or any([link.may_deliver() for link in self._session.opening_links])
+
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        session = self._session
+        if not session.id:  # the nonce finds the session of the request without a response
+            return "openSession", session.opening
+        if not session.is_known_to(link):
+            return "attachSession", {"session": session.id, "nonce": session.opening["nonce"]}
+        if self._steps:
+            operation, fields = self._steps[0]
+            return operation, {**fields, "session": session.id}
+        return "closeSession", {"session": session.id, "reason": self._reason} if self._reason else {"session": session.id}
+
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        if operation in ("openSession", "attachSession"):
+            self._session.id, self._session.link = response[operation]["session"], link
+        elif operation == "closeSession":
+            self._finish()
+        else:
+            self._steps.popleft()
+            self._confirm_withdrawal()
+            self._release_caller_if_empty()
+
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        if operation == "attachSession" and self._session.is_known_to(link):  # the response to Hello has arrived meanwhile
+            return
+        if error.code == "UNAUTHENTICATED":
+            self.dispatcher.pause(self, error)
+            self.on_rejection(error)
+            return
+        if self._is_withdrawal and error.code in _SESSION_ENDED and self._hold.options.fields.get("atLeastMs"):
+            self._hold.note_left_behind()  # the end of the session ends the claim, but not its minimum hold time
+        if operation in ("openSession", "attachSession", "closeSession"):
+            self._finish()
+        else:  # the end of the session ends the claim, too
+            self._steps.popleft()
+            self._ends_claim = False
+            self._confirm_withdrawal()
+
+    def on_link_lost(self) -> None:
+        if not self._may_exist():
+            self._finish()
+
+    def on_rejection(self, error: ConchError) -> None:
+        if self._is_withdrawal:
+            self.dispatcher.warn_if_unauthenticated(self._hold.name, error)
+        self._stop_waiting()
+
+    def on_client_closed(self) -> None:
+        if self._hold.closed.is_set:  # otherwise a with statement that has outlasted the client is ending
+            self._give_up()
+
+    def inspect(self, now: float) -> float:
+        if self._is_in_background:
+            # A release is useless once the session has expired. A waiter's session can outlast an outage, and be granted the lock.
+            if not self._is_withdrawal and now > self._hold.kept_until():
+                self._finish()
+            return math.inf
+        began = max(self.began, self.dispatcher.router.resumed)
+        due = min(max(self._hold.deadline, began + _MIN_CLOSE_WAIT), max(began, self.dispatcher.served) + _SILENCE_TIMEOUT)
+        if now < due:
+            return due
+        self._stop_waiting()
+        return math.inf
+
+    def _release_caller_if_empty(self) -> None:
+        if self._ends_claim and not self._steps and not self._hold.closed.is_set:
+            self.dispatcher.background_closes[self] = _Event()
+            self._hold.mark_closed()
+
+    def _stop_waiting(self) -> None:
+        hold, dispatcher = self._hold, self.dispatcher
+        if self._is_in_background:
+            return
+        is_useful = self._session.id or self._is_withdrawal
+        if hold.engine.closed.is_set or not is_useful or (len(dispatcher.withdrawals) >= _MAX_WITHDRAWALS and not hold.requeues):
+            self._give_up()
+            return
+        self._is_in_background = True
+        if self._is_withdrawal:
+            dispatcher.withdrawals[self] = None
+            if self._session.id:  # the claim of an unanswered OpenSession blocks others for no more than the default TTL
+                hold.note_left_behind()
+        self._release_callers()
+
+    def _confirm_withdrawal(self) -> None:
+        if self._is_withdrawal and self._is_in_background and self._ends_claim:
+            self._hold.left_behind = ""
+        self._is_withdrawal = False
+        self.dispatcher.withdrawals.pop(self, None)
+
+    def _give_up(self) -> None:
+        if self._is_withdrawal:
+            self._hold.note_left_behind()
+            self._hold.warn_if_left_behind()
+        self._finish()
+
+    def _finish(self) -> None:
+        self.dispatcher.finish(self)
+        self.dispatcher.withdrawals.pop(self, None)
+        self._release_callers()
+        self._hold.withdrawn.set()
+
+    def _release_callers(self) -> None:
+        done = self.dispatcher.background_closes.pop(self, None)
+        if done:
+            done.set()
+        self._hold.mark_closed()
 
 
 # ---- _term_reason.py ----
@@ -3371,28 +3674,15 @@ def _is_failure(error: Optional[BaseException]) -> bool:
 # ---- _hold.py ----
 # One acquisition of a lock or a leadership: its state, its writes and its release.
 
-_OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
-_MAX_WITHDRAWALS = 4096  # that a process retries in the background; further claims end with their TTL
-
-
-class _HoldMonitor(Protocol):
-    """What a hold needs of the monitor of its process."""
-
-    def wake(self) -> None: ...
-
-    def remove(self, hold: _Hold) -> None: ...
-
-
 class _Hold(_HoldState):
     """A hold is requested, then held, and then lost or released. It never comes back from these two.
 
-    Its methods that send requests run on worker threads. The others may also run on a caller's thread.
+    The methods from inspect on run on the engine's thread. The others may also run on a caller's thread.
     """
 
-    def __init__(self, runtime: _Runtime, monitor: _HoldMonitor, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
-        super().__init__(runtime.transport, options, monitor.wake)
-        self.runtime, self.options, self._monitor = runtime, options, monitor
-        self.process = os.getpid()
+    def __init__(self, engine: _Engine, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
+        super().__init__(engine, options)
+        self.process = engine.process
 
         # Who uses the hold.
         self.owner = weakref.ref(owner)  # the thread or task that asked for it
@@ -3403,36 +3693,20 @@ class _Hold(_HoldState):
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.given_back = False
-        self.tickets: List[_Ticket] = []  # its places at the gates of the client
-        self.was_queued = False  # it has waited at one of them
+        self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
+        self.was_queued = False  # it has waited for one of them
         self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
-        # Its requests, and their results.
-        self.names: List[str] = []  # of all granted locks
-        self.grant: Mapping[str, Any] = {}  # the response that granted the claim
-        self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
-        self.opening_timed_out = False
-        self.writing = threading.Lock()  # held while the session is opened or writes
-        self.sequences = itertools.count(1)  # of the requests that change something
-        self.needs_release = False  # closing the session is not enough, because it would not count as a release
+        # How it is given back. Closing the session is enough, unless the end must count as a release.
+        self.needs_release = "lockDelayMs" in options.fields or "atLeastMs" in options.fields
         self._resign_reason = ""
         self._has_temporary_keys = False
+        self._was_lost = False
 
-        # How it ends.
-        self.observer = _Observer(self)
-        self.opening_interrupter = _Interrupter(_Event())
-        self.closing: _Job[None] = _Job(self._close)
-        self._first_close = _FirstAttempt("CloseSession", self._prepare_close, _FIRST / 2)
-        self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
-        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
-        self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
-        self._withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
-        self.left_behind = ""  # says what may then stay held
-        self._reporting = threading.Lock()  # taken by the thread that reports the loss
-        self._warning = threading.Lock()  # taken by the thread that warns of left_behind
-        self._closing_submitted = False
-        self._was_lost, self._given_back_at = False, 0.0
+        # Only the engine's thread uses these.
+        self._session: Optional[_Session] = None
+        self._is_loss_reported = self._is_closing = False
 
     @property
     def delivered(self) -> bool:
@@ -3462,23 +3736,6 @@ class _Hold(_HoldState):
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
 
-    def kept_until(self) -> float:
-        """Return until when at most the cluster keeps the place of the hold, if it was lost and is never released."""
-        return self.deadline + self.options.session_ttl + float(self.options.fields.get("lockDelayMs", 0)) / 1000
-
-    def report_loss(self) -> None:
-        """Log that the hold was lost and tell its holder, once. The holder's own release or transfer is no loss."""
-        lost = self._was_lost if self.given_back else not self.is_live()
-        error = self.over() if lost and self.delivered else None
-        if error and not (self._transferring and error.code == "CLAIM_TRANSFERRED") and self._reporting.acquire(False):
-            if error.code != "CLOSED":
-                self._log_loss(error)
-            if self.on_loss:
-                self.on_loss(self, error)
-
-    def _log_loss(self, error: Optional[Lost]) -> None:
-        _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
-
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
         if self.kind != "elections" or self.over():
@@ -3487,244 +3744,175 @@ class _Hold(_HoldState):
         if reason is not None:
             self._resign_reason, self.needs_release = reason, True
 
+    def request(self, wait: _Wait) -> None:
+        """Start to acquire the hold. The event decided tells of the result."""
+        self.engine.post(self._start_session, wait)
+
+    def end(self, code: str, why: str) -> None:
+        super().end(code, why)
+        if not self.given_back:
+            self.engine.post(self.handle_end)
+
     def give_back(self) -> None:
-        """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
+        """Start to release the hold, or to withdraw it if its caller never got it. The engine does the rest, and sets closed."""
         if self.process != os.getpid():  # the hold is the parent's
             return
-        self.end_if_reported()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
-            self._was_lost, self._given_back_at = lost, _now()
+            self._was_lost = lost
             self.given_back = True
-        if not self._closing_submitted:
+        if not self.closed.is_set:
             self.end("NOT_HOLDER", "it was released")
-            multiplexer = self.runtime.multiplexer
-            multiplexer.submit(multiplexer.releases, self.closing, self._first_close, inline=True)
-            self._closing_submitted = True
+            self.engine.post(self._close, until=self.closed)
 
-    def put(self, key: str, value: str, temporary: bool) -> None:
+    async def put(self, key: str, value: str, temporary: bool, blocking: bool) -> None:
         self._has_temporary_keys = self._has_temporary_keys or temporary
-        self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}})
+        await self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}}, blocking)
 
-    def put_if_unchanged(self, key: str, value: str, revision: int) -> int:
-        """Set a key if it was last changed at a revision, or is missing for revision 0. Return the new revision, or 0 if not."""
+    async def put_if_unchanged(self, key: str, value: bytes, revision: int, blocking: bool) -> bool:
+        """Set a key if it was last changed at a revision, or is missing for revision 0. Report whether it was set."""
         txn = {"compares": [{"target": "MOD", "key": key, "number": revision}], "success": [{"put": {"key": key, "value": value}}]}
-        done = self._write_key(key, {"txn": txn})
-        return int(done["revision"]) if done["results"][0]["txn"].get("succeeded") else 0
+        done = await self._write_key(key, {"txn": txn}, blocking)
+        return bool(done["results"][0]["txn"].get("succeeded"))
 
-    def _write_key(self, key: str, operation: Mapping[str, Any]) -> Dict[str, Any]:
-        done = self._write("Txn", {"compares": [self.compare()], "success": [operation]})
+    async def _write_key(self, key: str, operation: _Message, blocking: bool) -> _Message:
+        is_held = {"target": "HELD_LOCK", "key": self.name, "number": self.token}
+        done = await self._write(_Write("txn", {"compares": [is_held], "success": [operation]}), blocking)
         if not done.get("succeeded"):
             self.end("NOT_HOLDER", f"another may hold it, and {key} was not written")
             self.check()
         return done
 
-    def set_value(self, value: str) -> None:
+    async def set_value(self, value: str, blocking: bool) -> None:
         self.needs_release = True  # so that the next holder can tell a finished predecessor from a failed one
-        fields = {"name": self.name, "token": self.token, "value": value}
-        self._write("Proclaim", {**fields, "lock": True} if self.kind == "locks" else fields)
+        fields = {"name": self.name, "token": self.token, "value": value, "lock": self.kind == "locks"}
+        await self._write(_Write("proclaim", fields), blocking)
 
-    def transfer(self, session: str) -> None:
-        self._transferring = True
+    async def transfer(self, session: str, blocking: bool) -> None:
+        write = _Write("transfer", {"name": self.name, "token": self.token, "to": session})
+
+        def conclude() -> None:  # the engine calls this too, because the caller may be interrupted
+            if not write.error:
+                self.end("CLAIM_TRANSFERRED", "the leadership was transferred")
+            self._transferring = not write.error or getattr(write.error, "code", "") == "CLAIM_TRANSFERRED"
+            self.needs_release = self.needs_release and not self._transferring
+
+        write.wakers[conclude] = None
         try:
-            self._write("Transfer", {"name": self.name, "token": self.token, "to": session})
-        except ConchError as e:
-            self._transferring = False
-            if e.code in _REPEAT:
-                self.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead")
-            raise
-        self.needs_release = False
-        self.end("CLAIM_TRANSFERRED", "the leadership was transferred")
+            await self._write(write, blocking)
+        except Lost as e:
+            if e.code != "CLAIM_TRANSFERRED" or not write.sequence:  # otherwise only the response was lost
+                raise
+        finally:
+            if write.is_set:
+                conclude()
 
-    def _write(self, method: str, fields: Mapping[str, Any]) -> Dict[str, Any]:
+    async def _write(self, write: _Write, blocking: bool) -> _Message:
         """Send a request of the holder exactly once. It raises Lost if the claim is over."""
-        with self.writing:
-            self.check()
-            sequence = next(self.sequences)  # with it a repeated request takes effect once
-            body = {**fields, "session": self.session, "sequence": sequence, "acked": sequence - 1}
-            try:
-                return self._send_write(method, body)
-            except ConchError as e:
-                if e.code not in ("NOT_HOLDER", "SESSION_NOT_FOUND"):
-                    raise
-                with contextlib.suppress(ConchError):
-                    self.observer.verify(self.transport.timeout())  # finds the reason
-                if self.reported_end:
-                    self.ended.wait(_LEAST)  # for the operator's reason
-                self.check()
-                raise
+        self.engine.check_open()
+        self.check()
+        self.engine.post(self._start_write, write, until=write)
+        return await write.result(blocking)
 
-    def _send_write(self, method: str, body: Mapping[str, Any]) -> Dict[str, Any]:
-        """Repeat a write until the session's deadline. A large write can outlast that, and gets a second period after a renewal."""
-        transfer = _max_transfer(body)
-        try:
-            return self.transport.repeat(method, body, self.deadline, transfer=transfer)
-        except ConchError as e:
-            if not transfer or e.code not in _REPEAT or not self.is_live():
-                raise
-        return self.transport.repeat(method, body, self.deadline, transfer=transfer)
+    def inspect(self, now: float) -> float:
+        """Give the hold back if nobody can release it any more, and end it at its deadline. Return the deadline of a held lock."""
+        guarded = self.guard is not None  # before handle_end, which tells no caller whose acquire has yet to return
+        abandoned = self.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
+        if guarded and self.scoped and self.delivered and not self.given_back:
+            self._warn_of_missing_exit(abandoned)
+        if abandoned or self.given_back:
+            if not self._is_closing:
+                self.give_back()
+        elif not self.is_live():
+            self.handle_end()
+            if not guarded and now > self.kept_until():  # until then, Client.close confirms the stop
+                self.engine.holds.pop(self, None)
+        elif self.token:
+            dispatcher = self.engine.dispatcher
+            dispatcher.inspect_at = min(dispatcher.inspect_at, self.max_hold_deadline)
+            return self.deadline
+        return math.inf
 
-    def _prepare_close(self) -> Optional[Dict[str, Any]]:
-        """Return the body of CloseSession, if the release needs no other request."""
-        if not self.delivered or self._was_lost or self.needs_release or self._transferring:
-            return None
-        self.observer.interrupter.interrupt()
-        return {"session": self.session}
+    def _warn_of_missing_exit(self, abandoned: bool) -> None:
+        guard = self.guard
+        if not guard or not guard.is_over() or guard.was_exited():
+            return
+        if abandoned:
+            _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", self.name)
+        elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
+            guard.warned = True
+            advice = "it stays held until release() is called, or its object is garbage collected"
+            if sys.version_info[:2] in ((3, 13), (3, 14)):
+                advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
+            message = "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s"
+            _log_later(logging.WARNING, message, self.name, advice)
+
+    def _start_session(self, wait: _Wait) -> None:
+        if self.is_live():
+            self._session = _Session(self, wait)
+            self.engine.dispatcher.start(self._session)
+
+    def _start_write(self, write: _Write) -> None:
+        over = self.over()
+        if over or not self._session:
+            write.fail(over or Lost("NOT_HOLDER", f"{self.name}: it is not held yet"))
+        else:
+            self._transferring = self._transferring or write.operation == "transfer"
+            self._session.add_write(write)
+
+    def handle_end(self) -> None:
+        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once. Its own release or transfer is no loss."""
+        error = self.over()
+        if not error:
+            return
+        self.ended.set()  # the thread that ended the hold may have been interrupted
+        self.decided.set()
+        if self._session:
+            self._session.stop(error)
+        is_loss = (self._was_lost or not self.given_back) and not (self._transferring and error.code == "CLAIM_TRANSFERRED")
+        if is_loss and self.delivered and not self._is_loss_reported:
+            self._is_loss_reported = True
+            if error.code != "CLOSED":
+                _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
+            if self.on_loss:
+                self.on_loss(self, error)
 
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""
-        try:
-            self.report_loss()
-            self.observer.interrupter.interrupt()
-            if self._first_close.response is not None:
-                return
-            if self.delivered:
-                until = self._close_deadline()
-                if self._was_lost and self.reason_unknown:
-                    self._find_reason((_now() + until) / 2)  # the rest is for the release
-                if self._is_session_over() and "lockDelayMs" not in self.options.fields:
-                    self.needs_release = False  # the session may still live, and its interrupted work must not count as released
-                empty = self._release(until) if self.needs_release else self._transferring
-                self._close_session(empty, until)
-            else:
-                self._withdraw()
-        finally:
-            if self.on_closed:
-                self.on_closed(self)
-            self.on_closed = self._first_close.prepare = None  # they are parts of reference cycles
-            for ticket in self.tickets:
-                ticket.leave()
-            self._monitor.remove(self)
-
-    def _close_deadline(self) -> float:
-        """Return until when a caller waits: while the session is safe and any node responds, and at least for one response."""
-        return min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST)
-
-    def _is_session_over(self) -> bool:
-        """Report whether the holder has lost its session, or has given the session up."""
-        return self.delivered and self._reasons["first"][0] == "SESSION_OVER"
-
-    def _find_reason(self, until: float) -> None:
-        """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
-        if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
-            self._reasons["first"] = "SESSION_OVER", reason
-            self._log_loss(self.over())
-        if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
+        if self._is_closing:
             return
-        try:
-            self.transport.repeat(self.method, self.request, until)
-        except ConchError as e:
-            if e.code.startswith("CLAIM_"):
-                self._reasons["first"] = e.code, e.message
+        self._is_closing = True
+        self.handle_end()
+        session, self._session = self._session, None  # the two refer to each other
+        if not session:
+            self.mark_closed()
+            self.withdrawn.set()
+        elif self.delivered:
+            self._release(session).start()
+        else:  # if the claim was granted meanwhile, the cancellation gives the next holder its predecessor's value
+            steps = [("cancelClaim", {"claimSequence": session.claim_sequence})] if session.claim_sequence else []
+            _Closing(self, session, steps, "", ends_claim=True).start()
 
-    def _release(self, until: float) -> bool:
-        """Report whether the claim was released. The request also confirms that the work has stopped, in case the claim was lost."""
+    def _release(self, session: _Session) -> _Closing:
+        """Return the task that releases the hold. After a loss, its requests confirm that the work has stopped."""
+        is_session_over = self._reasons["first"][0] == "SESSION_OVER"
+        steps: List[_Request] = []
+        # A session that its holder has given up may still live, and its interrupted work must not count as released.
+        if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
+            fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}
+            names = self.names if self._was_lost else [self.name]  # below feature level 7, each lost lock has a delay of its own
+            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": name}) for name in names]
+        ends_claim = (not self._was_lost if steps else self._transferring) and not self._has_temporary_keys
+        return _Closing(self, session, steps, _LOST if is_session_over else "", ends_claim)
 
-        def send(name: str, **fields: object) -> None:
-            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, "ended": True, **fields}
-            self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
-
-        if not self._was_lost:
-            try:
-                send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
-                return True
-            except ConchError:
-                return False  # the end of the session ends the claim, too
-        for name in self.names:  # below feature level 7, each lock has a delay of its own
-            with contextlib.suppress(ConchError):  # the lock delay then runs its full length
-                send(name)
-        return False
-
-    def _withdraw(self) -> None:
-        """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
-        while not self.writing.acquire(True, _OPENING_GRACE):
-            self.opening_interrupter.interrupt()
-        self._claim_sequence = self.request["sequence"] if self.request else 0
-        self.writing.release()
-        if not self.opening_interrupter.was_sent:  # as for most calls in an outage, whose withdrawals would delay releases after it
-            self.opening = None
-        self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
-        if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
-            self._send_withdrawal(self._close_deadline())
-        if self._withdrawal_pending:
-            self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
-        self._continue_withdrawal()
-
-    def _continue_withdrawal(self) -> None:
-        """Retry in the background while the client lives. Sessions outlast an outage, so the claim could otherwise be granted."""
-        pool = _workers().withdrawals
-        if self._withdrawal_pending and not self.transport.closed.is_set:
-            if self.requeues or pool.queued() < _MAX_WITHDRAWALS:
-                job = pool.submit(_Job(self._retry_withdrawal))
-                if not job.was_cancelled:
-                    return
-            self.warn_if_unconfirmed()
-        if not self.transport.closed.is_set:  # otherwise Client.close warns
-            self.runtime.unconfirmed.pop(self.warn_if_unconfirmed, None)
-        self.withdrawn.set()
-
-    def _retry_withdrawal(self) -> None:
-        try:
-            if not self.transport.closed.is_set:
-                error = self._send_withdrawal(_now() + self.transport.timeout(), self.transport.closed)
-                if error and self._withdrawal_pending:
-                    self.runtime.warn_if_unauthenticated(self.name, error)
-                    self.transport.closed.wait(_jitter(_MAX_PAUSE))
-        finally:
-            self._continue_withdrawal()
-
-    def _send_withdrawal(self, until: float, stop: Optional[_Event] = None) -> Optional[ConchError]:
-        """Cancel the claim and close the session. Return the error with which the cancellation has failed, if any."""
-        error = None
-        try:
-            if not self.session and self.opening:  # the unanswered request may have acquired the lock, as sequence number 1
-                self.session = self.transport.repeat("OpenSession", self.opening, until, stop)["session"]
-                self._claim_sequence = next(self.sequences)
-            if self._claim_sequence:
-                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": self._claim_sequence}
-                self.transport.repeat("CancelClaim", body, until, stop)
-        except ConchError as e:
-            error = e
-        code = error.code if error else ""
-        self._withdrawal_pending = code in _RENEWED
-        if not self.session and not self._withdrawal_pending:
-            self.opening = None
-        if self.session:
-            # The end of the session ends the claim too, but not its minimum hold time.
-            may_stay = self._withdrawal_pending or (code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
-            self.left_behind = self._describe_left_behind() if may_stay else ""
-            self._close_session(not self._claim_sequence, until)
-        return error
-
-    def warn_if_left_behind(self) -> None:
-        """Log once what may stay held after the withdrawal."""
-        if self.left_behind and self._warning.acquire(False):
-            _log_later(logging.WARNING, "%s", self.left_behind)
-
-    def warn_if_unconfirmed(self) -> None:
-        """Also warn if no node has answered the request that opens the session, which may have acquired the lock."""
-        if self._withdrawal_pending:
-            self.left_behind = self._describe_left_behind()
-        self.warn_if_left_behind()
-
-    def _describe_left_behind(self) -> str:
-        names, fields = ", ".join(item["name"] for item in self.options.items), self.options.fields
-        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
-        return f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
-
-    def _close_session(self, empty: bool, until: float) -> None:
-        """Close the session. Nobody waits for that if it has neither a claim nor keys.
-
-        For a lost claim without a delay of its own, this request confirms that the work has stopped, even after the session's end.
-        """
-        body = {"session": self.session, "reason": _LOST} if self._is_session_over() else {"session": self.session}
-
-        def close() -> None:
-            with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", body, until, first=self._first_close)
-
-        if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
-            close()
+    def mark_closed(self) -> None:
+        if self.on_closed:
+            self.on_closed(self)
+        if self.ticket:
+            self.ticket.leave()
+        self.on_closed = None  # it is part of a reference cycle
+        self.engine.holds.pop(self, None)
+        super().mark_closed()
 
 
 # ---- _holds.py ----
@@ -3745,7 +3933,7 @@ class _Holds:
 
     def __init__(self, exclusive: bool) -> None:
         self.process = os.getpid()
-        self.turn = _Gate(1) if exclusive else None  # admits one caller at a time, also while a lost holder still works
+        self.turn = _Gate() if exclusive else None  # admits one caller at a time, also while a lost holder still works
         self.open: Dict[_Hold, None] = {}  # those that are not closed yet, oldest first
         self.last: Optional[_Hold] = None  # the newest one that has had its turn
         self.entered_directly: Dict[_Hold, None] = {}  # by a call of __enter__ that awaits its call of __exit__
@@ -3826,339 +4014,6 @@ class _Holds:
         return last.owner() is not caller or last.releaser == hold.owner
 
 
-# ---- _monitor.py ----
-# The thread that looks after every acquisition of the process, whatever has become of its caller.
-
-_MIN_PAUSE = 0.001  # seconds; without a pause, a monitor that is a greenlet would keep its requests from running
-_MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
-_MAX_TICK = 1.0  # seconds after which it looks again in any case, since the machine may have been suspended
-
-
-class _Monitor:
-    """Repeats these steps while the process has holds. It sends no request itself, so a node that hangs delays none of them.
-
-    1. Give back the holds that nobody can release any more.
-    2. End the holds whose deadline has passed, which tells their holders.
-    3. Start the long polls, keep-alives and probes that are due, and look after the standbys.
-    """
-
-    def __init__(self) -> None:
-        self.holds: Dict[_Hold, None] = {}
-        self._process = os.getpid()
-        self._pool = _Pool(1, _LONG_LINGER)
-        self._running = False
-        self._renewed: Set[_Runtime] = set()  # the clients that had sessions at the last inspection
-        self._changed = _Event()
-
-    def add(self, hold: _Hold) -> None:
-        self.holds[hold] = None
-        if not self._running:
-            job = self._pool.submit(_Job(self._run))
-            if job.done.is_set:
-                job.result()  # raises if no thread could be started
-
-    def remove(self, hold: _Hold) -> None:
-        self.holds.pop(hold, None)
-
-    def wake(self) -> None:
-        self._changed.set()
-
-    def _run(self) -> None:
-        while (self.holds or self._renewed) and self._process == os.getpid():
-            self._running = True
-            try:
-                self._changed = _Event()
-                due = self._inspect()
-                _pause(max(_MIN_PAUSE, min(due - _now(), _MIN_TICK)))
-                if self.holds:
-                    self._changed.wait(due - _now())
-            finally:
-                self._running = False
-        if self._process != os.getpid():  # a child has inherited this greenlet, and perhaps greenlets that wait for these holds
-            for hold in list(self.holds):
-                hold.ended.set()
-
-    def _inspect(self) -> float:
-        """Do what is due, and return when to look again."""
-        due = _now() + _MAX_TICK
-        renewed: Dict[_Runtime, List[_Observer]] = {}
-        for hold in list(self.holds):
-            guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
-            abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
-            if hold.scoped and hold.delivered and not hold.given_back:
-                _warn_of_missing_exit(hold, abandoned)
-            if abandoned or hold.given_back:
-                hold.give_back()
-            elif not hold.is_live():
-                hold.ended.set()  # the thread that ended it may have been interrupted
-                hold.report_loss()
-                hold.observer.interrupter.interrupt()
-                if not guarded and _now() > hold.kept_until():  # until then, Client.close confirms the stop
-                    self.remove(hold)
-            elif hold.renewing:
-                renewed.setdefault(hold.runtime, []).append(hold.observer)
-                due = min(due, hold.deadline, hold.max_hold_deadline, hold.observer.start_poll_if_due(hold.runtime.polls_for(hold.kind)))
-        for runtime in self._renewed.difference(renewed):
-            runtime.sessions.standby.close()
-        self._renewed = set(renewed)
-        for runtime, observers in renewed.items():
-            due = min(due, runtime.sessions.schedule(observers, self.wake))
-        return due
-
-
-def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
-    guard = hold.guard
-    if not guard or not guard.is_over() or guard.was_exited():
-        return
-    if abandoned:
-        _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
-    elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
-        guard.warned = True
-        advice = "it stays held until release() is called, or its object is garbage collected"
-        if sys.version_info[:2] in ((3, 13), (3, 14)):
-            advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
-        _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
-
-
-_monitors: Dict[int, _Monitor] = {}  # by process ID
-
-
-def _monitor() -> _Monitor:
-    process = os.getpid()
-    return _monitors.get(process) or _monitors.setdefault(process, _Monitor())
-
-
-# ---- _acquisition.py ----
-# The requests from the opening of a hold's session to its grant.
-
-_DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
-_SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
-_CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
-
-_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
-
-
-class _Acquisition:
-    """The coroutines run on the caller's thread, and the other methods on worker threads."""
-
-    def __init__(self, hold: _Hold, began: float, blocking: bool, check: Optional[_WaitCheck]) -> None:
-        self._hold, self._runtime, self._transport = hold, hold.runtime, hold.transport
-        self._began, self._blocking, self._check = began, blocking, check
-        self._nonce = ""  # with it a repeated request opens one session
-        self._sent_at = 0.0  # when the claim was last sent
-
-    async def run(self, under: List[int], enclosing: List[int], wait: Optional[float]) -> None:
-        """Open the session and wait for the grant. enclosing are the tokens that the caller holds without having named them."""
-        hold, fields, blocking = self._hold, self._hold.options.fields, self._blocking
-        rank = fields.get("any"), fields.get("priority"), fields.get("preempt")
-        queue = (hold.kind, repr(fields.get("items", hold.name)), rank, *under, *enclosing, blocking)  # its waiters are granted in order
-        ticket = None
-        if wait != 0:
-            ticket = _Ticket(self._runtime.admission, queue)
-            await self._wait_for_admission(ticket, wait)  # after a timeout, the cluster has the last word
-        nested = {**fields, "under": under + enclosing} if under or enclosing else fields
-        self._runtime.check_open()
-        first = _FirstAttempt("OpenSession", functools.partial(self._prepare_open, nested, wait), min(_FIRST / 2, hold.ttl / 6))
-        granted = await self._runtime.multiplexer.request(_Job(functools.partial(self._open, nested, wait, _now(), first)), first, blocking)
-        try:
-            granted = granted or await self._claim(nested, wait)
-        except ConchError as e:
-            if not enclosing or e.code != "DEADLOCK" or wait is None:  # a caller with a timeout expects that instead of DEADLOCK
-                raise
-            granted = await self._claim({**fields, "under": under} if under else fields, wait)
-        if ticket:
-            ticket.leave()
-            hold.tickets.remove(ticket)
-        hold.check()
-        if fields.get("atMostMs"):
-            await self._runtime.request(functools.partial(self._start_max_hold, int(granted["atMostMs"]) / 1000), blocking)
-            hold.check()
-        hold.names = granted["names"] if fields.get("any") else [item["name"] for item in hold.options.items]
-        hold.name, hold.grant = hold.names[0], granted
-        hold.needs_release = "lockDelayMs" in fields or "atLeastMs" in fields
-        hold.token = int(granted["token"])
-        hold.observer.granted(granted["revision"])
-        _monitor().wake()
-
-    async def _wait_for_admission(self, ticket: _Ticket, wait: Optional[float]) -> None:
-        if not self._check or wait is None:
-            await _pass_gate(self._hold, ticket, wait, self._blocking)
-            return
-        await _pass_gate(self._hold, ticket, min(wait, _CHECK_INTERVAL), self._blocking)
-        while not ticket.is_set and (left := self._began + wait - _now()) > 0:
-            await self._check()
-            await _wait_for((ticket, self._hold.ended), min(left, _CHECK_INTERVAL), self._blocking)
-            self._hold.check()
-
-    def _start_max_hold(self, left: float) -> None:
-        """Set when at_most ends the hold. The seconds left count from sending the request, so the holder stops first."""
-        hold, deadline = self._hold, self._sent_at + left
-        if _now() - self._sent_at > left / 20:  # the request has waited in the queue, so get a fresh figure
-            sent = _now()
-            try:
-                response = self._transport.repeat(hold.method, hold.request or {}, hold.deadline, hold.ended)
-            except ConchError as e:
-                if not e.code.startswith("CLAIM_"):
-                    raise
-                raise Lost(e.code, f"{hold.name}: {e.message}", e.details) from None
-            deadline = max(deadline, sent + int(response.get("atMostMs", 0)) / 1000)
-        hold.max_hold_deadline = deadline
-
-    def _prepare_open(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
-        """Return the body of OpenSession with the claim, or None if the claim must be sent by itself."""
-        with self._hold.writing:
-            self._hold.check()
-            if not self._may_combine(fields):
-                return None
-            self._hold.opening_interrupter.was_sent = True  # the multiplexer has a connection for it
-            return self._opening_with_claim(fields, wait)
-
-    def _may_combine(self, fields: Mapping[str, Any]) -> bool:
-        """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
-        lasting = self._hold.ttl > _DEFAULT_TTL or fields.get("atLeastMs") or fields.get("preempt")
-        return not lasting and _now() >= self._runtime.separate_until
-
-    def _opening_with_claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
-        hold = self._hold
-        hold.opening = hold.opening or {**self._opening(), "createdUnixMs": _wall_clock()}
-        return {**hold.opening, hold.method.lower(): self._claim_fields(fields, wait)}
-
-    def _opening(self) -> Dict[str, Any]:
-        self._nonce = self._nonce or base64.b64encode(os.urandom(16)).decode()
-        return {"nonceBase64": self._nonce, "ttlMs": round(self._hold.options.session_ttl * 1000), "labels": _labels()}
-
-    def _open(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Optional[Dict[str, Any]]:
-        """Open the session, and send the claim along. Return the grant, or None if the claim is queued or has not been made."""
-        hold = self._hold
-        with hold.writing:
-            hold.check()
-            sent = self._sent_at = min(first.sent, _now())
-            response = first.response or self._open_with_claim(fields, wait, queued, first)
-            hold.session = response["session"]
-            claim: Dict[str, Any] = response.get(hold.method.lower(), {})
-            rejection = response.get("claimError", {})
-            if claim:
-                self._make_request(fields, wait)
-            elif rejection.get("code") == "HELD":
-                raise self._not_granted(_http_error(rejection))
-            # Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
-        if _now() - sent <= hold.ttl / 3:
-            hold.deadline = sent + hold.ttl * _SAFE  # an earlier attempt may have opened it
-        else:
-            hold.deadline = unconfirmed = _now() + hold.ttl  # until a keep-alive tells
-            while hold.deadline == unconfirmed:
-                hold.check()
-                self._runtime.sessions.renew([hold.observer])
-        hold.opened = _now()
-        hold.renewing = True
-        _monitor().wake()
-        return claim if "token" in claim else None
-
-    def _open_with_claim(self, fields: Mapping[str, Any], wait: Optional[float], queued: float, first: _FirstAttempt) -> Dict[str, Any]:
-        """Return the response to OpenSession. If a node rejects the claim in that request, as when the clocks differ, it is left out."""
-        hold = self._hold
-        send = functools.partial(self._send_open, queued, _OPENING if wait is None else min(_OPENING, max(_LEAST, wait)), first)
-        if not hold.opening and not self._may_combine(fields):
-            return send(self._opening(), None)
-        try:
-            return send(functools.partial(self._opening_with_claim, fields, wait), hold.opening_interrupter)
-        except ConchError as e:
-            if not hold.ended.is_set:
-                hold.opening_timed_out = e.code in _REPEAT and hold.opening_interrupter.was_sent
-                hold.opening = hold.opening if hold.opening_timed_out else None
-            if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
-                raise
-            if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
-                _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", hold.name)
-        response = send(self._opening(), None)
-        self._runtime.separate_until = _now() + _SEPARATE_CLAIMS
-        return response
-
-    def _send_open(
-        self, queued: float, timeout: float, first: _FirstAttempt, body: _Body, interrupter: Optional[_Interrupter]
-    ) -> Dict[str, Any]:
-        closing = _workers().closing_sessions()
-        try:
-            return self._transport.call("OpenSession", body, queued, timeout, self._hold.ended, interrupter, first)
-        except ConchError as e:
-            if e.code != "LIMIT_REACHED" or not closing:
-                raise
-        for job in closing:  # their sessions may be what fills the quota
-            job.done.wait()
-        return self._transport.call("OpenSession", body, _now(), timeout, self._hold.ended, interrupter)
-
-    def _claim_fields(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
-        """Return the claim without its session, and with the part of the wait that is left."""
-        request = {**fields, "labels": _with_defaults(fields.get("labels", {}), _labels())}
-        if wait is not None:
-            request.update({"waitMs": max(1, math.ceil((self._began + wait - _now()) * 1000))} if wait else {"try": True})
-        return request
-
-    def _make_request(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
-        hold = self._hold
-        hold.request = {**self._claim_fields(fields, wait), "session": hold.session, "sequence": next(hold.sequences)}
-        return hold.request
-
-    def _not_granted(self, details: Mapping[str, Any]) -> NotGranted:
-        return NotGranted(details["code"], f"{self._hold.name}: {_describe_rejection(details)}", details)
-
-    async def _claim(self, fields: Mapping[str, Any], wait: Optional[float]) -> Dict[str, Any]:
-        """Send the claim until it is decided, and return the grant."""
-        waiters = self._runtime.waiters
-        if wait != 0 and not waiters.has_free_slot() and not self._hold.request:  # a free lock needs no long poll
-            with contextlib.suppress(NotGranted):
-                return await self._claim(fields, 0)
-        send = functools.partial(self._send, fields, wait)
-        first = True
-        while True:
-            left = None if wait is None else self._began + wait - _now()
-            if left is not None and left <= 0:  # the node answers at once
-                granted = await self._runtime.request(send, self._blocking)
-            else:
-                granted = await waiters.run_within(send, left, first, self._blocking)
-            if granted:
-                return granted
-            if self._check:
-                await self._check()
-            first = False
-
-    def _send(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
-        """Send the claim once. None: it is not decided, and keeps its place."""
-        hold, transport, polls = self._hold, self._transport, self._runtime.max_polls
-        with hold.writing:
-            hold.check()
-            request, self._sent_at = hold.request or self._make_request(fields, wait), _now()
-        try:
-            if wait == 0:
-                return transport.repeat(hold.method, request, hold.deadline, hold.ended)
-            # The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
-            timeout = min(_PROBE_TIMEOUT, hold.ttl / 2) * polls / (polls + self._runtime.waiters.queued())
-            if self._check:
-                timeout = min(timeout, _CHECK_INTERVAL)
-            return transport.poll(hold.method, request, max(timeout, 0.25 + 2 * transport.latency), hold.observer.interrupter)
-        except ConchError as e:
-            if e.code in _REPEAT:
-                hold.ended.wait(transport.backoff(e))
-                return None
-            if e.code in ("HELD", "WAIT_TIMED_OUT", "DEADLOCK"):
-                hold.request = None
-            if e.code in ("HELD", "WAIT_TIMED_OUT"):
-                raise self._not_granted(e.details) from None
-            raise
-
-
-async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blocking: bool) -> bool:
-    """Report whether a hold was admitted in time. It keeps its ticket until it is closed, wherever its caller is interrupted."""
-    hold.tickets.append(ticket)
-    ticket.join()
-    hold.was_queued = hold.was_queued or not ticket.is_set
-    await _wait_for((ticket, hold.ended), timeout, blocking)
-    if hold.ended.is_set:
-        ticket.leave()  # another thread may have closed the hold before the ticket had joined
-        hold.check()
-    return ticket.is_set
-
-
 # ---- _loss.py ----
 # Tells a holder that it has lost its lock: on_lost and cancel_on_loss.
 
@@ -4187,7 +4042,7 @@ class _LossHandler:
         if self._loop:
             _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
         else:
-            _workers().callbacks.submit(_Job(functools.partial(self._handle, hold, error)), inline=True)
+            _workers().callbacks.submit(functools.partial(self._handle, hold, error))
 
     def _handle(self, hold: _Hold, error: Lost) -> None:
         if hold.process != os.getpid():  # a child has inherited the greenlet that runs this
@@ -4291,13 +4146,18 @@ def _enter_scope(instance: object, exit_name: str) -> _Scope:
 
 _YEAR = 31536000.0  # seconds; the cluster counts no longer wait
 _MAX_UNDER = 64  # tokens in one request, as the cluster allows
+_CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
+_INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
+_REQUEUE_PAUSE = 0.5  # seconds at most
+
+_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
 
 class _Lock:
     """What a lock object shares with the objects that its with statements yield."""
 
-    def __init__(self, runtimes: _Runtimes, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
-        self.runtimes, self.options = runtimes, options
+    def __init__(self, engines: _Engines, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
+        self.engines, self.options = engines, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
         self.holds = _Holds(options.exclusive)
@@ -4320,17 +4180,17 @@ class _Lock:
                 named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 outer = named + enclosing
-                acquisition = _Acquisition(hold, began, blocking, self.wait_check)
-                await acquisition.run([h.token for h in named], [h.token for h in enclosing], wait)
+                await self._wait_for_grant(hold, _Wait(began, wait, [h.token for h in named], [h.token for h in enclosing]), blocking)
                 self.holds.remember(caller, hold)
                 if not hold.decide_delivery(True):
                     raise _client_closed()
-                _monitor().wake()  # it reports a loss since the grant
+                if hold.ended.is_set:
+                    hold.engine.post(hold.handle_end)  # it reports a loss since the grant
                 return hold
             except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
                 if hold.process != os.getpid() and isinstance(e, ConchError):  # a child has inherited the greenlet that waits
                     raise _forked() from None
-                has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
+                has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
                 again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
                 hold.requeues = again
                 hold.give_back()
@@ -4373,7 +4233,7 @@ class _Lock:
                 raise ConchError("DEADLOCK", f"{name}: this thread or task holds or awaits it already, and would wait for itself")
 
     def _is_active_here(self, hold: _Hold) -> bool:
-        same_cluster = hold.transport.cluster == self.runtimes.transport.cluster
+        same_cluster = hold.engine.settings.cluster == self.engines.settings.cluster
         return same_cluster and not (hold.given_back or hold.is_abandoned() or hold.over())
 
     def _enclosing_locks(self, waiter: _Caller) -> List[_Hold]:
@@ -4382,7 +4242,7 @@ class _Lock:
         return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
 
     def _new_hold(self, scope: _Scope, caller: _Caller, waiter: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
+        hold = _Hold(self.engines.current, self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
         if self.options.on_lost or self.options.cancel_on_loss or not blocking:
@@ -4391,19 +4251,27 @@ class _Lock:
         return hold
 
     async def _wait_for_turn(self, hold: _Hold, wait: Optional[float], blocking: bool) -> None:
-        _monitor().add(hold)  # first, so that the monitor undoes the further steps if the caller is interrupted
-        hold.runtime.check_open()
+        hold.engine.add_hold(hold)  # first, so that the engine undoes the further steps if the caller is interrupted
+        hold.engine.check_open()
         self.holds.open[hold] = None
         _enclose(hold)
-        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn, None), wait, blocking):
+        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), wait, blocking):
             raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{hold.name}: another thread of this program holds it")
         self.holds.last = hold
+
+    async def _wait_for_grant(self, hold: _Hold, wait: _Wait, blocking: bool) -> None:
+        hold.request(wait)
+        while not await _wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None, blocking):
+            if self.wait_check and wait.seconds != 0:
+                await self.wait_check()
+        if hold.failure:
+            raise hold.failure
+        hold.check()
 
     def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
-        hold.end_if_reported()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
@@ -4415,43 +4283,54 @@ class _Lock:
         await _finish_release(hold, lost if check else None, blocking)
 
 
+async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blocking: bool) -> bool:
+    """Report whether a hold was admitted in time. It keeps its ticket until it is closed, wherever its caller is interrupted."""
+    hold.ticket = ticket
+    ticket.join()
+    hold.was_queued = not ticket.is_set
+    await _wait_for((ticket, hold.ended), timeout, blocking)
+    if hold.ended.is_set:
+        ticket.leave()  # another thread may have closed the hold before the ticket had joined
+    hold.check()
+    return ticket.is_set
+
+
 async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
     if hold.process == os.getpid():
-        await _wait_for((hold.closing.done,), None, blocking)
-        hold.closing.result()
+        await _wait_for((hold.closed,), None, blocking)
     if lost:
-        raise hold.over() or lost  # the release may have found the reason
+        raise lost
 
 
 def _is_outage(error: BaseException, hold: _Hold) -> bool:
     """Report whether a wait has failed for want of a cluster. It ends a session before the deadline only if an operator says so."""
     if not isinstance(error, ConchError):
         return False
-    return error.code in _REPEAT or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
+    return _is_transient(error) or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
 
 
 async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
     """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
-    withdrawn = hold.closing.done
+    withdrawn = hold.closed
     if hold.process != os.getpid():
         return
-    if isinstance(error, ConchError) and hold.request:
+    if isinstance(error, ConchError):
         await _wait_for((withdrawn,), None, blocking)
         if hold.left_behind:
             error.message += f"; {hold.left_behind}"
             error.args = (f"{error.message} ({error.code})",)
         return
     withdrawn.wakers[hold.warn_if_left_behind] = None
-    if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _FIRST, blocking):  # later it goes on in the background
+    if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _INTERRUPTED_WAIT, blocking):
         hold.warn_if_left_behind()
 
 
 async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
     """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
     try:
-        await _wait_for((hold.closing.done,), None, blocking)
-        await _wait_for((hold.withdrawn, hold.transport.closed), None, blocking)
-        await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking)
+        await _wait_for((hold.closed,), None, blocking)
+        await _wait_for((hold.withdrawn, hold.engine.closed), None, blocking)
+        await _wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()
@@ -4538,7 +4417,7 @@ class _Claim:
             return None
         ended = str(p["ended"]).replace("END_", "").lower()
         operator = p.get("reason", ""), p.get("by", ""), p.get("byIdentity", "")
-        return Predecessor(int(p.get("token", 0)), p.get("session", ""), ended, _lossy_value(p), *operator)
+        return Predecessor(int(p.get("token", 0)), str(p.get("session", "")), ended, _lossy_value(p), *operator)
 
     def locked(self) -> bool:
         """Return True if this object holds the lock."""
@@ -4654,27 +4533,29 @@ class _Claim:
 
     async def _put(self, key: str, value: str, temporary: bool, caller: _Caller, blocking: bool) -> None:
         _utf8(value)
-        hold = self._checked(caller)
-        await hold.runtime.request(functools.partial(hold.put, key, value, temporary), blocking)
+        await self._checked(caller).put(key, value, temporary, blocking)
 
     async def _set_value(self, value: str, caller: _Caller, blocking: bool) -> None:
         _utf8(value)
         if self._lock.options.items[0].get("mode", "EXCLUSIVE") != "EXCLUSIVE":
             raise _invalid(self.name, "only an exclusive lock can have a value")
-        hold = self._checked(caller)
-        await hold.runtime.request(functools.partial(hold.set_value, value), blocking)
+        await self._checked(caller).set_value(value, blocking)
 
     async def _candidates(self, blocking: bool) -> List[Candidate]:
         self._require_election("candidates")
-        runtime = self._lock.runtimes.current
-        read = functools.partial(_read_or_missing, runtime.transport.call, "ShowElection", {"name": self.name}, _now(), _OPENING)
-        candidates = (await runtime.request(read, blocking)).get("election", {}).get("candidates", [])
-        return [Candidate(c["session"], _lossy_value(c), c.get("priority", 0), c.get("labels", {})) for c in candidates]
+        try:
+            shown = await self._lock.engines.current.call("showElection", {"name": self.name}, blocking)
+        except ConchError as e:
+            if e.code != "NOT_FOUND":
+                raise
+            return []
+        candidates = shown.get("election", {}).get("candidates", [])
+        return [Candidate(str(c["session"]), _lossy_value(c), c.get("priority", 0), c.get("labels", {})) for c in candidates]
 
     async def _transfer(self, to: Union[Candidate, str], caller: _Caller, blocking: bool) -> None:
         self._require_election("transfer")
         hold, session = self._checked(caller), to.session if isinstance(to, Candidate) else to
-        await hold.runtime.request(functools.partial(hold.transfer, session), blocking)
+        await hold.transfer(session, blocking)
         await self._lock.release(hold, caller, False, blocking)
 
     def _require_election(self, method: str) -> None:
@@ -4894,14 +4775,14 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
         timed_out = isinstance(e, NotGranted) and candidate._lock.options.wait is not None
-        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.runtimes.transport.closed.is_set
+        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.engines.closed.is_set
         if process == os.getpid() and not timed_out and not closed:  # nobody sees the exception of a background task
             _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
         raise
 
 
 async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
-    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
+    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.engines.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     handled = sys.exc_info()[1]  # the caller may be in an except clause
     while process == os.getpid():  # a forked child must not campaign in its parent's place
@@ -5008,7 +4889,7 @@ def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> 
     """Report whether to campaign again after a campaign that has ended without a term."""
     if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
         return False
-    if error.code in _RENEWED:
+    if _is_transient(error) or error.code == "UNAUTHENTICATED":
         return retry or waits_forever
     return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
 
@@ -5250,8 +5131,9 @@ class _JobCall:
 
     def __init__(self, claim: _Claim, fields: Mapping[str, Any], zone_rules: Mapping[str, Any], retry: bool, blocking: bool) -> None:
         self._claim, self._name, self._blocking = claim, claim.name, blocking
-        self._runtime = claim._lock.runtimes.current
+        self._engine = claim._lock.engines.current
         self._fields = {**fields, "name": claim.name, "retry": bool(retry)}
+        self._fields.update({key: value for key, value in claim._lock.options.fields["labels"].items() if key in ("host", "user")})
         self._zone_rules = zone_rules  # override the fields, unless a node has rejected them
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
@@ -5262,7 +5144,8 @@ class _JobCall:
         _check_job(self._name, job)
         if "tz" not in self._fields:
             find = functools.partial(_machine_zone_fields, self._name, self._fields)
-            self._fields.update(await self._runtime.request(find, self._blocking))
+            _workers().bind_loop()
+            self._fields.update(await _workers().files.submit(find).result(self._blocking))
         result, wait = None, None
         while result is None:
             self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
@@ -5282,7 +5165,7 @@ class _JobCall:
             if result is None:
                 plan = plan or await self._plan(None, {})
                 if plan["action"] == "WAIT":
-                    await _wait_for((self._runtime.transport.closed,), int(plan.get("delayMs", 0)) / 1000, self._blocking)
+                    await _wait_for((self._engine.closed,), int(plan.get("delayMs", 0)) / 1000, self._blocking)
                     wait = int(plan.get("waitMs", 0)) / 1000
                 else:
                     result = self._skip(plan)
@@ -5308,7 +5191,6 @@ class _JobCall:
             value = await _invoke(hold, job, run)
         except BaseException as e:
             error = e
-        hold.end_if_reported()
         lost, following, record_error = hold.over(), None, None
         if not lost and not isinstance(error, GeneratorExit):
             exit_code = _exit_code(error)
@@ -5349,37 +5231,172 @@ class _JobCall:
         """Request the next step, and write its record. end describes the run that has ended, if any."""
         fields = {**self._fields, **end, "token": hold.token if hold else 0, "state": self._state}
         for _ in range(_MAX_WRITE_ATTEMPTS):
-            plan = await self._runtime.request(functools.partial(self._request_plan, fields, _now()), self._blocking)
-            record = plan.get("record") or base64.b64decode(plan.get("recordBase64", "")).decode(errors="replace")
-            if hold and record:
-                write = functools.partial(hold.put_if_unchanged, f"once/{self._name}", record, int(plan.get("modRevision", 0)))
-                if not await self._runtime.request(write, self._blocking):
+            plan = await self._request_plan(fields)
+            if hold and "record" in plan:
+                if not await hold.put_if_unchanged(f"once/{self._name}", plan["record"], plan.get("modRevision", 0), self._blocking):
                     continue
             self._state = plan.get("state", "")
             return plan
         raise _conflict_error(self._name)
 
-    def _request_plan(self, fields: Mapping[str, Any], began: float) -> _Plan:
-        labels = {**_labels(), **self._claim._lock.options.fields["labels"]}
-        fields = {**fields, "host": labels.get("host", ""), "user": labels.get("user", "")}
-        transport = self._runtime.transport
+    async def _request_plan(self, fields: Mapping[str, Any]) -> _Plan:
         try:
-            return transport.call("PlanRun", lambda: {**fields, **self._zone_rules, "calledUnixMs": _wall_clock()}, began, _OPENING)
+            return await self._engine.call("planRun", {**fields, **self._zone_rules}, self._blocking, _PlanCall)
         except ConchError as e:
             if not self._zone_rules or e.code != "INVALID_ARGUMENT":
                 raise
         self._zone_rules = {}  # the nodes of the previous release accept only a zone's name
-        return self._request_plan(fields, began)
+        return await self._request_plan(fields)
+
+
+# ---- _subscription.py ----
+# The task of one watch: it reads the present value, and then follows the changes, also from one node to the next.
+
+_DISCONNECTED_AFTER = 3.0  # seconds without a node that has a quorum
+_MAX_UNREAD_BYTES = 16 << 20  # of the values that a watch keeps for its caller; beyond that, the oldest are skipped
+_VALUE_OVERHEAD = 64  # bytes
+
+
+class _Update(_Outcome):
+    """What has happened since the caller last asked."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.values: List[Optional[bytes]] = []  # oldest first; None: there is no such key or leader
+        self.is_connected = True
+        self.was_waiting = False  # the values were there when the caller asked
+
+
+class _Subscription(_Task):
+    def __init__(self, dispatcher: _Dispatcher, space: str, name: str, closed: _Event) -> None:
+        """The task ends when the event closed is set, or is garbage collected with its watch."""
+        super().__init__(dispatcher)
+        self._target, self._name, self._closed = {"space": space, "key": name}, name, weakref.ref(closed)
+        self._revision = 0  # up to which all changes are known; 0: the present value must be read
+        self._read_on: Optional[_Link] = None  # its cell has that revision; None before the first value
+        self._compacted_after: Optional[int] = None  # the revision from which the history was missing
+        self._stream_id = 0  # of the request that delivers the changes; 0: there is none
+        self._interrupted_at = math.inf  # since when changes cannot arrive
+        self._unread: deque[Optional[bytes]] = deque()
+        self._unread_bytes = 0
+        self._update: Optional[_Update] = None  # that the caller waits for
+        self._error: Optional[ConchError] = None  # that has ended the watch
+        self._is_connected = self._was_connected = True  # now, and in the last update
+        self._skip_log = _RetryLog()
+
+    def request_update(self, update: _Update) -> None:
+        if not update.is_set:  # an interrupted caller asks again
+            self._update, update.was_waiting = update, bool(self._unread)
+            self._deliver()
+
+    def _deliver(self) -> None:
+        update = self._update
+        if update and (self._unread or self._is_connected != self._was_connected):
+            update.values, update.is_connected = list(self._unread), self._is_connected
+            self._unread.clear()
+            self._update, self._unread_bytes, self._was_connected = None, 0, self._is_connected
+            update.succeed({})
+        elif update and self._error:
+            update.fail(self._error)
+
+    def _is_wanted(self) -> bool:
+        closed = self._closed()
+        return closed is not None and not closed.is_set
+
+    def next_request(self, link: _Link) -> Optional[_Request]:
+        if not self._is_wanted():
+            if self._stream_id in self.dispatcher.streams:
+                return "cancelWatch", {"watch": self._stream_id}
+            self.dispatcher.finish(self)
+            return None
+        if self._stream_id in self.dispatcher.streams:
+            return None
+        if not self._revision:
+            return "range", self._target
+        if not link.node:  # the response to Hello tells whether the revision is still valid, and precedes this harmless request's
+            return "cancelWatch", {"watch": self._stream_id}
+        if self._read_on and link.life != self._read_on.life:
+            self._revision = 0
+            return "range", self._target
+        return "watch", {**self._target, "fromRevision": self._revision + 1, "skipCompacted": self._target["space"] == "KEYS"}
+
+    def on_response(self, link: _Link, operation: str, response: _Message) -> None:
+        result = response.get(operation, {})
+        if operation == "cancelWatch":
+            self.dispatcher.streams.pop(self._stream_id, None)
+        elif operation == "range":
+            self._on_read(link, result)
+        elif operation == "watch":
+            for event in result.get("events", ()):
+                self._add(None if event.get("deleted") else event["kv"])
+            if result.get("started"):
+                self._stream_id, self._interrupted_at, self._is_connected = response["id"], math.inf, True
+                self.dispatcher.streams[self._stream_id] = self
+            else:
+                self._revision = max(self._revision, result.get("revision", 0))
+        self._deliver()
+
+    def _on_read(self, link: _Link, result: _Message) -> None:
+        record = result["kvs"][0] if "kvs" in result else None
+        if record and self._compacted_after is not None and record.get("modRevision", 0) > self._compacted_after:
+            self._skip_log.warn("%r: %s; skipping any missed values", self._name, ConchError("COMPACTED", "the history is gone"))
+        self._add(record)
+        self._revision, self._read_on, self._compacted_after = max(1, result.get("revision", 0)), link, None
+
+    def _add(self, record: Optional[_Message]) -> None:
+        value = None if record is None else record.get("value", b"")
+        if value is not None and self._target["space"] == "ELECTIONS":
+            leader = _decode("ElectionInfo", value).get("leader")
+            value = None if leader is None else leader.get("value", b"")
+        self._unread.append(value)
+        self._unread_bytes += len(value or b"") + _VALUE_OVERHEAD
+        while self._unread_bytes > _MAX_UNREAD_BYTES:
+            self._unread_bytes -= len(self._unread.popleft() or b"") + _VALUE_OVERHEAD
+
+    def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
+        if operation == "cancelWatch":
+            self.dispatcher.streams.pop(self._stream_id, None)
+        elif error.code in ("COMPACTED", "FUTURE_REVISION"):
+            self._compacted_after, self._revision = self._revision, 0
+        elif error.code == "UNAUTHENTICATED" and self._read_on:
+            self.on_rejection(error)
+            self.dispatcher.pause(self, error)
+        elif error.code != "LAGGING":
+            self._end(error)
+
+    def on_rejection(self, error: ConchError) -> None:
+        if self._read_on and error.code == "UNAUTHENTICATED":
+            self.dispatcher.warn_if_unauthenticated(self._name, error)
+        else:
+            self._end(error)
+
+    def _end(self, error: ConchError) -> None:
+        self.dispatcher.finish(self)
+        self.dispatcher.streams.pop(self._stream_id, None)
+        self._error = error
+        self._deliver()
+
+    def inspect(self, now: float) -> float:
+        router = self.dispatcher.router
+        if not self._is_wanted():
+            (self.dispatcher.advance if router.current else self.dispatcher.finish)(self)
+            return math.inf
+        if not self._read_on:
+            if now >= self.give_up_at():
+                self._end(self.timeout_error())
+            return self.give_up_at()
+        if self._stream_id not in self.dispatcher.streams:
+            self._interrupted_at = min(self._interrupted_at, now)
+        due = max(router.resumed, min(self._interrupted_at, router.failing_since or math.inf)) + _DISCONNECTED_AFTER
+        self._is_connected = now < due
+        self._deliver()
+        return due if self._is_connected else math.inf
 
 
 # ---- _watch.py ----
-# Watches of keys and of leaders.
+# Watches of keys and of leaders, on the caller's thread. See _events for the rules of such code.
 
 _OnConnection = Optional[Callable[[bool], object]]
-_Update = Tuple[Mapping[str, Any], List[Optional[str]]]  # a response, and the values since the previous response, oldest first
-_Request = Callable[[str, Mapping[str, Any]], Mapping[str, Any]]  # takes a method and a body
-_MAX_MISSED = 1000  # values that a watch reads from the history at a time
-_HISTORY_TIMEOUT = 3.0  # seconds without a response from the history, after which a watch skips the remaining missed values
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
 
 
@@ -5388,25 +5405,19 @@ class _WatchStopped(Exception):
 
 
 class _Watch:
-    """Follows a key or an election. A long poll reports a change at once, and stays open while a read checks the node every 3 s.
+    """Follows a key, in the space KEYS, or the leader of an election, in the space ELECTIONS."""
 
-    Only the caller's thread changes the state of a watch. Worker threads compute an update from the response that they are given.
-    """
-
-    def __init__(self, runtimes: _Runtimes, kind: str, name: str, on_connection: _OnConnection) -> None:
-        self._runtimes = runtimes
-        self._name, self._path, self._on_connection = name, _path(kind, name), on_connection
+    def __init__(self, engines: _Engines, space: str, name: str, on_connection: _OnConnection) -> None:
+        _utf8(name)
+        self._engines, self._space, self._name, self._on_connection = engines, space, name, on_connection
         self.closed = _Event()
-        self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter, _Event]] = None  # the event: a node has responded
-        self._seen: Mapping[str, Any] = {}  # the last response
-        self._seen_at = 0.0
-        self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
-        self._last: Optional[str] = None  # the newest value
-        self._skip_log = _RetryLog()
-
-    @property
-    def _transport(self) -> _Transport:
-        return self._runtimes.transport
+        self._engine: Optional[_Engine] = None  # that has the subscription; a forked child subscribes again
+        self._subscription: Optional[_Subscription] = None
+        self._update: Optional[_Update] = None  # that was requested; it outlasts an interrupted wait
+        self._updated_at = 0.0
+        self._pending: deque[Optional[bytes]] = deque()  # values that the caller has not got yet
+        self._last: Optional[bytes] = None  # the newest value
+        self._has_value, self._is_connected = False, True
 
     async def async_values(self) -> AsyncGenerator[Optional[str], None]:
         try:
@@ -5414,150 +5425,48 @@ class _Watch:
                 yield await self.next(blocking=False)
         except _WatchStopped:
             return
-
-    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
-        raise NotImplementedError
-
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
-        """Yield the values between two responses, newest first. slow: the caller has fallen behind."""
-        raise NotImplementedError
+        finally:
+            self.closed.set()
 
     async def next(self, blocking: bool) -> Optional[str]:
         if self.closed.is_set:
             raise _WatchStopped
-        if not self._seen:
-            self._runtimes.current.check_open()
-            read = functools.partial(_read_or_missing, self._transport.call, self._path, None, _now(), _OPENING, self.closed)
-            answer = await self._run(self._runtimes.current.requests, read, blocking)
-            self._last = self._value(answer)
-            self._seen, self._seen_at = answer, _now()
-            return self._last
-        try:
-            while not self._pending:
-                await self._advance(blocking)
-        finally:
-            self._stop_poll()
-        return self._pending.popleft()
-
-    async def _wait(self, event: _Event, timeout: Optional[float], blocking: bool) -> bool:
-        await _wait_for((event, self.closed, self._transport.closed), timeout, blocking)
-        if self.closed.is_set or self._transport.closed.is_set:
-            raise _WatchStopped
-        return event.is_set
-
-    async def _run(self, pool: _Pool, work: Callable[[], _T], blocking: bool) -> _T:
-        job = _Job(work)
-        try:
-            await self._wait(pool.submit(job, blocking).done, None, blocking)
-        finally:
-            job.cancel()
-        return job.result()
-
-    async def _advance(self, blocking: bool) -> None:
-        """Wait for the long poll until the next check is due, and then check."""
-        polls = self._runtimes.current.polls
-        if not self._poll and polls.has_free_slot():
-            interrupter, answered, slow = _Interrupter(_Event()), _Event(), _now() - self._seen_at > _SLOW_CALLER
-            self._poll = _Job(functools.partial(self._listen, self._seen, slow, interrupter, answered)), interrupter, answered
-            polls.submit(self._poll[0])
-        if await self._wait(self._poll[0].done if self._poll else _Event(), _PROBE, blocking) and self._poll:
-            job, self._poll = self._poll[0], None
-            update = job.result()
-            if update:
-                self._accept(update)
-                return
-        elif self._poll and self._poll[2].is_set:  # a check would read the same history a second time
-            return
-        answer, values = await self._check(blocking)
-        if self._poll and values == [self._last] and not self._transport.has_left(self._poll[1]):
-            self._seen_at = _now()
-        else:
-            self._stop_poll()
-            self._accept((answer, values))
-
-    def _stop_poll(self) -> None:
-        if self._poll:
-            (job, interrupter, _), self._poll = self._poll, None
-            interrupter.stopped.set()
-            if not job.cancel():
-                self._runtimes.current.releases.submit(_Job(interrupter.interrupt), inline=True)
-
-    def _listen(self, seen: Mapping[str, Any], slow: bool, interrupter: _Interrupter, answered: _Event) -> Optional[_Update]:
-        """Wait for a change. None: no node has told of one."""
-        try:
-            answer = _read_or_missing(self._transport.poll, f"{self._path}?after={seen['revision']}", None, _LISTEN, interrupter)
-            if answer:
-                answered.set()
-                return self._update(seen, answer, slow, _now(), interrupter.stopped)
-        except _OutOfDescriptors:
-            interrupter.stopped.wait(_PROBE)
-        except ConchError as e:
-            if e.code not in _RENEWED:
-                raise
-            interrupter.stopped.wait(self._transport.backoff(e))
-        return None
-
-    async def _check(self, blocking: bool) -> _Update:
-        """Read the present state, from one node after the other, until a node with a quorum answers."""
-        began, connected, tries = _now(), True, 0
-        while True:
-            # The wait for a worker counts towards the history's timeout, so that the hanging histories of many watches do not add up.
-            read = functools.partial(self._read, self._seen, min(self._transport.timeout(tries), _PROBE_TIMEOUT), _now())
-            try:
-                update = await self._run(self._runtimes.current.checks, read, blocking)
-                break
-            except ConchError as e:
-                if e.code not in _RENEWED:
-                    raise
-                if tries:  # a single rejection can come from a credential that is being replaced
-                    self._runtimes.current.warn_if_unauthenticated(self._name, e)
-            if connected and self._on_connection and _now() - began >= _PROBE:
-                connected = False
-                self._on_connection(False)
-            tries += 1
-            await self._wait(_Event(), _jitter(min(_PAUSE * tries, _MAX_PAUSE)), blocking)
-        if not connected and self._on_connection:
-            self._on_connection(True)
-        return update
-
-    def _read(self, seen: Mapping[str, Any], timeout: float, began: float) -> _Update:
-        return self._update(seen, _read_or_missing(self._transport.attempt, self._path, None, timeout), False, began, self.closed)
-
-    def _update(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, began: float, stop: _Event) -> _Update:
-        """Add the missed values to a response. They are skipped only if a node that serves other reads cannot deliver them."""
-
-        def request(method: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
-            if stop.is_set or self._transport.closed.is_set:
+        if not self._has_value:
+            self._engines.current.check_open()
+        while not self._pending:
+            update = self._request_update()
+            await _wait_for((update, self.closed, self._engines.closed), None, blocking)
+            if self.closed.is_set or self._engines.closed.is_set:
                 raise _WatchStopped
-            return self._read_history(method, body, max(began, self._transport.history_served) + _HISTORY_TIMEOUT)
+            if update.is_set:
+                self._accept(update)
+        return _text_of(self._name, self._pending.popleft())
 
-        values = [self._value(answer)]
-        try:
-            for value in itertools.islice(self._missed(seen, answer, slow, request), _MAX_MISSED):
-                values.append(value)
-        except ConchError as e:
-            if e.code in _RENEWED:  # if the node has failed, this raises, and the watch catches up at another node
-                _read_or_missing(self._transport.attempt, self._path, None, self._transport.timeout())
-            self._skip_log.warn("%r: %s; skipping any missed values", self._name, e)
-        return answer, values[::-1]
-
-    def _read_history(self, method: str, body: Mapping[str, Any], deadline: float) -> Mapping[str, Any]:
-        """Read past events. After a transient error, try again if the deadline allows it."""
-        while True:
-            try:
-                return self._transport.read_history(method, body, deadline)
-            except ConchError as e:
-                pause = self._transport.backoff(e)
-                if e.code not in _RENEWED or _now() + pause >= deadline:
-                    raise
-                _pause(pause)
+    def _request_update(self) -> _Update:
+        engine = self._engines.current
+        if not self._subscription or engine is not self._engine:
+            engine.require_thread()
+            subscription = _Subscription(engine.dispatcher, self._space, self._name, self.closed)
+            engine.post(engine.dispatcher.start, subscription)
+            self._engine, self._subscription, self._update = engine, subscription, None
+        self._update = self._update or _Update()
+        engine.post(self._subscription.request_update, self._update)
+        return self._update
 
     def _accept(self, update: _Update) -> None:
-        self._seen, self._seen_at = update[0], _now()
-        for value in update[1]:
-            if value != self._last:
+        if update.error:
+            self._subscription = None  # another call of next tries again
+            raise update.error
+        is_slow = update.was_waiting and self._space == "KEYS" and _now() - self._updated_at > _SLOW_CALLER
+        for value in update.values[-1:] if is_slow else update.values:
+            if value != self._last or not self._has_value:
                 self._pending.append(value)
-                self._last = value
+                self._last, self._has_value = value, True
+        self._update, self._updated_at = None, _now()
+        if update.is_connected != self._is_connected:
+            self._is_connected = update.is_connected
+            if self._on_connection:
+                self._on_connection(update.is_connected)
 
 
 class _Values(Generator[Optional[str], None, None]):
@@ -5580,45 +5489,11 @@ class _Values(Generator[Optional[str], None, None]):
         self._watch.closed.set()
 
 
-class _KeyWatch(_Watch):
-    def __init__(self, runtimes: _Runtimes, key: str, on_connection: _OnConnection) -> None:
-        super().__init__(runtimes, "keys", key, on_connection)
-
-    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
-        return _text_of(self._name, answer.get("kvs"))
-
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
-        if slow:
-            return  # a caller that is slower than the writers gets the newest value
-        while answer.get("kvs") and (revision := int(answer["kvs"][0]["modRevision"]) - 1) > int(seen["revision"]):
-            answer = request("Range", {"key": self._name, "revision": revision})
-            yield self._value(answer)
-
-
-class _LeaderWatch(_Watch):
-    def __init__(self, runtimes: _Runtimes, name: str, on_connection: _OnConnection) -> None:
-        super().__init__(runtimes, "elections", name, on_connection)
-
-    def _value(self, answer: Mapping[str, Any]) -> Optional[str]:
-        leader = answer.get("election", {}).get("leader")
-        return _text_of(self._name, [leader] if leader else None)
-
-    def _missed(self, seen: Mapping[str, Any], answer: Mapping[str, Any], slow: bool, request: _Request) -> Iterator[Optional[str]]:
-        before, after = seen.get("election", {}), answer.get("election", {})
-        first = int(before.get("term", 0)) + 1 if before.get("createRevision") == after.get("createRevision") else 1
-        terms = range(first, int(after.get("term", 0)) + (0 if after.get("leader") else 1))
-        if terms:
-            body = {"name": self._name, "limit": min(len(terms) + 16, _MAX_MISSED)}  # further leaders may have followed
-            history = request("ElectionHistory", body).get("tenures", [])
-            missed = [t for t in history if int(t["term"]) in terms and int(t["fromRevision"]) > int(seen["revision"])]
-            for tenure in reversed(missed):
-                yield _text_of(self._name, [tenure])
-            if len(missed) < len(terms):
-                raise ConchError("COMPACTED", "the history lacks some of the missed leaders")
-
-
 # ---- _client.py ----
 # Client and AsyncClient.
+
+_LOG_WAIT = 1.0  # seconds for which close waits for its warnings; a signal handler may have interrupted a log handler
+
 
 class _LeadOptions(TypedDict, total=False):
     value: str
@@ -5659,16 +5534,12 @@ class _BaseClient(Generic[_C]):
         insecure:  send the access token to other machines even without TLS.
         cell:      the name of the cell (Raft group), if the cluster has several.
         """
-        self._runtimes = _Runtimes(_Settings(endpoints, token, tls, insecure, cell))
-
-    @property
-    def _transport(self) -> _Transport:
-        return self._runtimes.transport
+        self._engines = _Engines(_Settings(endpoints, token, tls, insecure, cell))
 
     def __repr__(self) -> str:
-        transport = self._transport
-        details = (f", cell {transport.cell!r}" if transport.cell else "") + (", closed" if transport.closed.is_set else "")
-        return f"<conch.{type(self).__name__} {','.join(transport.endpoints)}{details}>"
+        settings = self._engines.settings
+        details = (f", cell {settings.cell!r}" if settings.cell else "") + (", closed" if self._engines.closed.is_set else "")
+        return f"<conch.{type(self).__name__} {','.join(settings.endpoints)}{details}>"
 
     @_suggests_wait
     def lock(
@@ -5758,7 +5629,7 @@ class _BaseClient(Generic[_C]):
         _check_on_lost(name, on_lost)
         session_ttl = _session_ttl(_seconds(ttl), lock_delay, fields)
         options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), session_ttl, on_lost, cancel_on_loss)
-        return self._claim_type(_Lock(self._runtimes, options, [claim._hold for claim in under]))
+        return self._claim_type(_Lock(self._engines, options, [claim._hold for claim in under]))
 
     def _job_call(
         self, name: str, cron: Optional[str], every: Optional[_Duration], at: str, zone: _Zone, grace: Optional[_Duration], retry: bool,
@@ -5772,23 +5643,17 @@ class _BaseClient(Generic[_C]):
         return _JobCall(lock, fields, _zone_rule_fields(name, every, at, zone), retry, blocking)
 
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
-        read = functools.partial(self._transport.call, "Range", {"key": key}, _now(), _OPENING, self._transport.closed)
-        return _text_of(key, (await self._runtimes.current.request(read, blocking)).get("kvs"))
+        _utf8(key)
+        found = (await self._engines.current.call("range", {"key": key}, blocking)).get("kvs")
+        return _text_of(key, found[0].get("value", b"") if found else None)
 
     async def _resize(self, name: str, capacity: int, reason: str, blocking: bool) -> None:
-        began = _now()
-
-        def write() -> None:
-            labels = _labels()
-            by = _utf8("@".join(labels[k] for k in ("user", "host") if k in labels))[:128].decode(errors="ignore")
-            self._transport.write_at_most_once("ResizeSemaphore", {"name": name, "capacity": capacity, "reason": reason, "by": by}, began)
-
-        await self._runtimes.current.request(write, blocking)
+        await self._engines.current.call("resizeSemaphore", {"name": name, "capacity": capacity, "reason": reason}, blocking, _ResizeCall)
 
     async def _close(self, blocking: bool) -> None:
-        runtime, workers = self._runtimes.current, _workers()
-        runtime.transport.closed.set()
-        holds = [hold for hold in list(_monitor().holds) if hold.runtime is runtime]
+        engine = self._engines.current
+        engine.closed.set()
+        holds = [hold for hold in list(engine.holds) if isinstance(hold, _Hold)]
         for hold in holds:
             delivered = hold.decide_delivery(False)
             if isinstance(hold.on_loss, _LossHandler) and hold.owner() is _caller():
@@ -5799,16 +5664,14 @@ class _BaseClient(Generic[_C]):
                 hold.give_back()
         for hold in holds:
             if hold.given_back:
-                await _wait_for((hold.closing.done,), None, blocking)
-                hold.warn_if_unconfirmed()
-        for warn in list(runtime.unconfirmed):
-            warn()
-        for job in workers.closing_sessions():
-            await _wait_for((job.done,), None, blocking)
-        await runtime.releases.run(runtime.disconnect, blocking)
-        for job in workers.pending_logs()[-1:]:  # for a limited time, because a signal handler may have interrupted a log handler
-            await _wait_for((job.done,), _FIRST, blocking)
-        workers.retire()
+                await _wait_for((hold.closed,), None, blocking)
+                hold.warn_if_left_behind()
+        for done in list(engine.dispatcher.background_closes.values()):
+            await _wait_for((done,), None, blocking)
+        done = _Event()
+        engine.post(engine.shut_down, done, until=done)
+        await _wait_for((done,), None, blocking)
+        await _wait_for_logs(_LOG_WAIT, blocking)
 
 
 class Client(_BaseClient[Claim]):
@@ -5823,7 +5686,7 @@ class Client(_BaseClient[Claim]):
         self.close()
 
     def close(self) -> None:
-        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connections.
+        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connection.
 
         Any thread may call close, also repeatedly. Waiting and later calls raise ConchError with the code CLOSED. If the cluster does
         not confirm a withdrawal, the logger conch names the lock in a warning. The lock of a with statement that is still running
@@ -5907,15 +5770,15 @@ class Client(_BaseClient[Claim]):
         stale, and with True when the watch has resumed. It runs in the thread or task that waits for the next value.
         Any thread can end the watch with its method close.
         """
-        return _Values(_KeyWatch(self._runtimes, key, on_connection))
+        return _Values(_Watch(self._engines, "KEYS", key, on_connection))
 
     def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> Generator[Optional[str], None, None]:
         """Yield the value of an election's leader, and again after each change. None means that there is no leader. See watch."""
-        return _Values(_LeaderWatch(self._runtimes, name, on_connection))
+        return _Values(_Watch(self._engines, "ELECTIONS", name, on_connection))
 
 
 class AsyncClient(_BaseClient[AsyncClaim]):
-    """A client of a Conch cluster for asyncio. Its requests run on threads, so it works with any event loop."""
+    """A client of a Conch cluster for asyncio. Its connection has a thread of its own, so it works with any event loop."""
 
     _claim_type = AsyncClaim
 
@@ -5926,7 +5789,7 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         await self.close()
 
     async def close(self) -> None:
-        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connections.
+        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connection.
 
         See Client.close for the details.
         """
@@ -5979,11 +5842,11 @@ class AsyncClient(_BaseClient[AsyncClaim]):
 
     def watch(self, key: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
         """Yield the value of a key, and again after each change. None means that the key does not exist. See Client.watch."""
-        return _KeyWatch(self._runtimes, key, on_connection).async_values()
+        return _Watch(self._engines, "KEYS", key, on_connection).async_values()
 
     def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
         """Yield the value of an election's leader, and again after each change. None means that there is no leader. See watch."""
-        return _LeaderWatch(self._runtimes, name, on_connection).async_values()
+        return _Watch(self._engines, "ELECTIONS", name, on_connection).async_values()
 
 
 # ---- _default.py ----

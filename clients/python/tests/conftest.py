@@ -7,8 +7,9 @@ import subprocess
 
 import conch
 import pytest
-from conch import _acquisition, _transport
-from support import BINARY, TIMEOUT, Relay, rpc, until
+from conch import _closing, _dispatcher, _router, _session
+from relay import Relay
+from support import BINARY, TIMEOUT, rpc, until
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -33,10 +34,11 @@ def long_timeouts(request, monkeypatch):
     ttl = 300.0  # less than the 600 s with which tests request a session apart from its claim
     for method in conch.Client.lock, conch.Client.elect, conch.Client.once, conch.AsyncClient.once:
         monkeypatch.setitem(inspect.unwrap(method).__kwdefaults__, "ttl", ttl)
-    monkeypatch.setattr(_acquisition, "_DEFAULT_TTL", ttl)
-    monkeypatch.setattr(_acquisition, "_LEAST", TIMEOUT)
-    monkeypatch.setattr(_transport, "_LEAST", TIMEOUT)
-    monkeypatch.setattr(_transport, "_FIRST", TIMEOUT)
+    monkeypatch.setattr(_session, "_MAX_COMBINED_TTL", ttl)
+    for module in _closing, _dispatcher, _session:
+        monkeypatch.setattr(module, "_SILENCE_TIMEOUT", TIMEOUT)
+    monkeypatch.setattr(_router._Router, "_overdue_at", lambda _, link, now: link.asked + TIMEOUT)
+    monkeypatch.setattr(_router, "_LINK_TIMEOUT", TIMEOUT)
 
 
 @pytest.fixture
@@ -56,3 +58,11 @@ def relay():
     relay = Relay()
     yield relay
     relay.close()
+
+
+@pytest.fixture
+def relayed(relay):
+    """A client whose only endpoint is the relay."""
+    with conch.Client(relay.endpoint) as client:
+        yield client
+        relay.heal()

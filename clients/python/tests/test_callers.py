@@ -10,7 +10,7 @@ from unittest import mock
 
 import conch
 import pytest
-from support import BINARY, TIMEOUT, async_until, break_lock, free, python, raises, shown, until
+from support import BINARY, TIMEOUT, async_until, cli, free, python, raises, shown, until
 
 
 @pytest.fixture
@@ -287,7 +287,7 @@ def test_second_release_of_a_task_under_wait_for(name):
 
 def test_cancelled_waits_and_watches_leave_nothing(name):
     client = conch.AsyncClient()
-    lock, runtime = client.lock(name), client._runtimes.current
+    lock, dispatcher = client.lock(name), client._engines.current.dispatcher
 
     async def wait(other):
         try:
@@ -307,7 +307,7 @@ def test_cancelled_waits_and_watches_leave_nothing(name):
                 task.cancel()
             await asyncio.wait(tasks)
             await async_until(lambda: not shown(name).get("waiterCount"))
-            await async_until(lambda: len(runtime.waiters._slots) == len(runtime.polls._slots) == runtime.max_polls)
+            await async_until(lambda: len(dispatcher.tasks) == 1 and not dispatcher.streams)
             lock.check()
 
     asyncio.run(main())
@@ -319,7 +319,7 @@ def test_a_waiter_that_is_cancelled_at_its_grant_keeps_the_predecessor(name):
         first.acquire()
         waiter = asyncio.create_task(conch.AsyncClient().lock(name).acquire())
         await async_until(lambda: shown(name).get("waiterCount"))
-        break_lock(first)  # blocks the event loop
+        cli("locks", "break", name, "--token", first.token, "--reason", "test", "--force")  # blocks the event loop
         waiter.cancel()
         await asyncio.wait([waiter])
         assert waiter.cancelled()
@@ -327,32 +327,6 @@ def test_a_waiter_that_is_cancelled_at_its_grant_keeps_the_predecessor(name):
     asyncio.run(main())
     with conch.lock(name) as lock:
         assert lock.predecessor.reason == "test"
-
-
-def test_all_long_polls_of_waiters_are_taken(name):
-    client, never = conch.AsyncClient(), threading.Event()
-    polls, held = client._runtimes.current.waiters, client.lock(name)
-    polls._slots.clear()
-
-    async def main():
-        # A free lock is granted, and a limited wait ends.
-        assert await held.acquire()
-        assert not await client.lock(name).acquire(timeout=0.05)
-
-        # A new waiter gets the next long poll, ahead of a job that would not end.
-        polls.submit(conch._workers._Job(never.wait))
-        queued = polls.queued()
-        waiter = asyncio.create_task(client.lock(name).acquire())
-        await async_until(lambda: polls.queued() > queued)
-        polls._slots.append(None)
-        polls.submit(conch._workers._Job(lambda: None))
-        await async_until(lambda: shown(name).get("waiterCount"))
-        never.set()
-        await held.release()
-        assert await waiter
-        await client.close()
-
-    asyncio.run(main())
 
 
 def test_exit_stack_releases_the_pushed_acquisition_and_not_a_later_one(client, name):

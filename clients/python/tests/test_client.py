@@ -1,21 +1,18 @@
 """The settings, options and life cycle of a client."""
 
 import asyncio
-import contextlib
-import http.server
 import inspect
-import json
 import logging
+import os
 import pickle
-import ssl
-import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, cli, free, raises, rpc, shown, spy, until
+from relay import DROP
+from support import TIMEOUT, async_until, free, raises, rpc, shown, until
 
 
 def test_released_names():
@@ -42,12 +39,9 @@ def test_all_public_annotations_can_be_resolved():
             assert name.startswith("_") or "return" in typing.get_type_hints(method), name
 
 
-def test_endpoints_as_a_list(name, relay, caplog, monkeypatch):
-    for limit in "_FIRST", "_LEAST":  # a busy machine must not cause the switch
-        monkeypatch.setattr(conch._transport, limit, 600)
-    conch._connections._failed.clear()
+def test_endpoints_as_a_list(name, relay, caplog):
     caplog.set_level(logging.INFO, "conch")
-    node = conch.Client()._transport.endpoints[0]
+    node = os.environ["CONCH_ENDPOINTS"]
     with conch.Client([relay.endpoint, node]) as client:
         assert repr(client) == f"<conch.Client {relay.endpoint},{node}>"
         assert client.get(name) is None
@@ -178,114 +172,55 @@ def test_close_just_before_a_with_statement_gets_its_lock(client, name):
     assert freed == [True]
 
 
-@pytest.mark.parametrize("unanswered", ["CancelClaim", "OpenSession"])
-@pytest.mark.deadline
-def test_close_warns_of_a_request_that_it_cannot_withdraw(client, name, caplog, monkeypatch, unanswered):
-    monkeypatch.setattr(conch._hold, "_LEAST", 0.2)
-    sent, lock = threading.Event(), client.lock(name)
-
-    def lose(method, _):
-        if method == unanswered:
-            lock._hold().opening_interrupter.was_sent = True
-            sent.set()
-            raise conch.ConchError("UNKNOWN_OUTCOME", "the node does not answer")
-
-    spy(client, lose)
-    with ThreadPoolExecutor(1) as pool, conch.lock(name):
-        waiting = pool.submit(lock.acquire)
-        until(lambda: sent.is_set() or shown(name).get("waiterCount"))
-        client.close()
-        assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 15.5 s") == 1
-        assert waiting.exception(TIMEOUT).code == "CLOSED"
-
-
-def test_another_thread_closes_a_watch(client, name):
-    polling = threading.Event()
-    spy(client, lambda method, _: "after=" in method and polling.set())
-    with ThreadPoolExecutor(1) as pool:
-        with contextlib.closing(client.watch_leader(name)) as leaders:
-            watching = pool.submit(list, leaders)
-            assert polling.wait(TIMEOUT)
-        assert watching.result(TIMEOUT) == [None]
-
-
-@pytest.mark.slow
-def test_a_rejected_probe_is_no_failure_of_the_node(name, monkeypatch):
-    monkeypatch.setattr(conch._sessions, "_PROBE", 0.6)  # longer than any pause after a failure
-    client, probes = conch.Client(), []
-
-    def reject(method, _):
-        if method == "ShowSession":
-            probes.append(conch._clock._now())
-            raise conch.ConchError("OVERLOADED", "rate limit")
-
-    spy(client, reject)
-    monkeypatch.setattr(client._transport, "_avoid", lambda _, error, sent: probes.append(0) if error.code == "OVERLOADED" else None)
-    with client.lock(name, ttl=600):
-        until(lambda: len(probes) >= 2)
-    assert probes[1] - probes[0] >= 0.6
-
-
-def test_a_session_that_is_being_closed_does_not_fill_the_quota(client, name):
+def test_a_session_that_is_being_closed_does_not_fill_the_quota(relay, relayed, name):
     """The node allows one session, and closes it only after it has rejected the next one."""
-    sessions, rejected = [], threading.Event()
-
-    def limit(method, _):
-        if method == "CloseSession":
-            rejected.wait(TIMEOUT)
-            sessions.clear()
-        if method == "OpenSession" and sessions:
-            rejected.set()
-            raise conch.ConchError("LIMIT_REACHED", "1 of 1 sessions are in use")
-
-    spy(client, limit)
-    with client.lock(name, lock_delay=600, ttl=600):
-        sessions.append(1)
-    with client.lock(name, ttl=600):
-        sessions.append(2)
+    with relayed.lock(name, lock_delay=600):
+        relay.on_response = lambda response: DROP if "closeSession" in response else None
+    relay.reject("openSession", "LIMIT_REACHED", times=1)
+    with relayed.lock(name):
+        relay.heal()
+        relay.disconnect()  # the client repeats CloseSession
+        until(lambda: not relayed._engines.current.dispatcher.background_closes)
+        relay.reject("openSession", "LIMIT_REACHED", times=1)
         with raises("LIMIT_REACHED"):
-            client.lock(name + "/other").acquire()
+            relayed.lock(name + "/other").acquire()
 
 
-def test_pauses_are_random_and_grow_with_the_outage(client, monkeypatch):
-    transport, clock = client._transport, [100.0]
-    monkeypatch.setattr(conch._transport, "_now", lambda: clock[0])
-
-    def pauses(code):
-        return [transport.backoff(conch.ConchError(code, "", {"retry_after_ms": 700})) for _ in range(200)]
-
-    transport._avoid("unused.invalid:1", conch.ConchError("NO_LEADER", ""), clock[0])
-    assert 0 <= min(pauses("NO_LEADER")) < 0.03 and 0.07 < max(pauses("NO_LEADER")) <= 0.1 and min(pauses("OVERLOADED")) >= 0.7
-    clock[0] = 160.0
-    assert 0.4 < max(pauses("NO_LEADER")) <= 0.5
-    transport._record_response("unused.invalid:1", 160.0)
-    assert max(pauses("NO_LEADER")) <= 0.1
+def test_values_that_the_protocol_cannot_carry_are_rejected_without_a_request(relay, relayed, name):
+    with relayed.lock(name) as lock:
+        lock.put(name, "small")
+        with raises("INVALID_ARGUMENT"):
+            lock.put(name, "x" * (5 << 20))
+        lock.put(name, "small again")
+    for options in {"priority": 1.5}, {"priority": 1 << 40}, {"priority": None}, {"value": 5}:
+        with raises("INVALID_ARGUMENT"):
+            relayed.elect(name, **options).acquire()
+    assert relay.operations.count("txn") == 2 and "campaign" not in relay.operations and relay.accepted == 1
 
 
-def test_a_renewed_client_certificate_is_used(tmp_path, monkeypatch):
-    """A mock node requires a client certificate, responds with its serial number, and closes each connection."""
+@pytest.mark.parametrize(
+    "options, field", [({"at_most": 600}, "atMostMs"), ({"at_least": 0.001}, "atLeastMs"), ({"or_": ["another"]}, "any")], ids=str
+)
+def test_an_option_that_the_node_ignores_is_an_error(relay, relayed, name, options, field):
+    with relayed.lock(name, **options):
+        pass
+    relay.on_request = lambda _, fields: fields.get("acquire", fields).pop(field, None)
+    with pytest.raises(conch.ConchError, match=f"ignored '{field}'.*NOT_ENABLED"):
+        relayed.lock(name, **options).acquire()
+    assert free(name)
 
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(json.dumps({"kvs": [{"value": self.connection.getpeercert()["serialNumber"]}]}).encode())
 
-    cli("certs", "create", "--dir", tmp_path, *[f"--node=n{i}=127.0.0.1" for i in (1, 2, 3)])
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(tmp_path / "nodes-ca.pem"))
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.load_cert_chain(tmp_path / "n1.pem", tmp_path / "n1.key")
-    for variable, file in {"CONCH_CACERT": "nodes-ca.pem", "CONCH_CERT": "n2.pem", "CONCH_KEY": "n2.key"}.items():
-        monkeypatch.setenv(variable, str(tmp_path / file))
-    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server, conch.Client(f"127.0.0.1:{server.server_port}") as client:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            first = client.get("serial")
-            assert first == client.get("serial")
-            for suffix in "pem", "key":
-                (tmp_path / f"n3.{suffix}").replace(tmp_path / f"n2.{suffix}")
-            assert client.get("serial") not in (first, None)
-        finally:
-            server.shutdown()
+def test_a_cluster_that_is_starting_is_waited_for(relay, relayed, name):
+    relay.reject("range", "NOT_ENABLED", times=2, retryAfterMs=1)
+    assert relayed.get(name) is None
+    relay.reject("range", "NOT_ENABLED", times=1)
+    with raises("NOT_ENABLED"):
+        relayed.get(name)
+
+
+def test_an_exception_in_the_engine_costs_no_lock(relay, relayed, name, caplog):
+    with relayed.lock(name) as lock:
+        relayed._engines.current.post(divmod, 1, 0)
+        until(lambda: "internal error" in caplog.text and "ZeroDivisionError" in caplog.text)
+        lock.put(name, "written")
+    assert relay.accepted == 2

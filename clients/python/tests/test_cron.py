@@ -7,8 +7,8 @@ from datetime import timedelta, timezone
 
 import conch
 import pytest
-from conch import _once, _schedule, _zone_name
-from support import TIMEOUT, break_lock, cli, free, raises, shown, spy, until
+from conch import _call, _schedule, _zone_name
+from support import TIMEOUT, break_lock, cli, free, raises, shown, until
 
 YEARLY = "30 2 1 7 *"
 
@@ -55,18 +55,18 @@ def test_attempts_are_counted_for_all_callers(name):
     assert call(3).value == 3
 
 
-def test_a_pause_is_kept_when_it_races_with_the_record(client, name):
-    pauses = []
+def test_a_pause_is_kept_when_it_races_with_the_record(relay, relayed, name):
+    client, pauses = relayed, []
 
     def pause_before_the_write(method, body):
-        if method == "Txn" and pauses:
+        if method == "txn" and pauses:
             cli("once", "pause", pauses.pop())
 
     def job(lock, run):
         pauses.append(name)
         raise OSError("before the pause")
 
-    spy(client, pause_before_the_write)
+    relay.on_request = pause_before_the_write
     with pytest.raises(OSError, match="before the pause"):
         client.once(name, job, cron=YEARLY, attempts=5)
     assert first_run(name)["exit"] == 1 and client.once(name, print, cron=YEARLY, attempts=5).paused
@@ -103,7 +103,7 @@ def test_a_cancelled_cron_job_fails_without_a_retry(name):
 
 
 def test_a_wrong_clock_is_reported(name, monkeypatch):
-    monkeypatch.setattr(_once, "_wall_clock", lambda: int(time.time() + 400 * 86400) * 1000)
+    monkeypatch.setattr(_call, "_wall_clock", lambda: int(time.time() + 400 * 86400) * 1000)
     for ran in True, False:
         with raises("CLOCK_SKEW") as caught:
             conch.once(name, lambda *_: None, cron=YEARLY)

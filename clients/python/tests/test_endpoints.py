@@ -1,20 +1,16 @@
 """Which node a client uses: names that hang, redirects, distance, and the return to the first endpoint."""
 
-import json
+import contextlib
 import os
 import socket
+import ssl
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import conch
 import pytest
-from conch import _connections, _transport
-from support import TIMEOUT, Relay, free, spy, until
-
-
-@pytest.fixture(autouse=True)
-def no_earlier_failures():
-    _connections._failed.clear()
+from conch import _router
+from relay import DROP, Relay, rejecting
+from support import TIMEOUT, cli, free, raises, until
 
 
 @pytest.fixture
@@ -29,40 +25,30 @@ def hung():
         yield f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-class MockNode(BaseHTTPRequestHandler):
-    def do_POST(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.methods.append(self.path.rpartition("/")[2])
-        self.send_response(503)
-        self.end_headers()
-        self.wfile.write(json.dumps({"message": "mock", "definite": True, **self.server.error}).encode())
-
-
 @pytest.fixture
-def mock_node():
-    """A node that rejects every request with its attribute error."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), MockNode) as server:
-        server.endpoint, server.methods = f"127.0.0.1:{server.server_port}", []
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        yield server
-        server.shutdown()
+def other():
+    """A second relay, which passes for another node."""
+    with contextlib.closing(Relay()) as relay:
+        relay.on_response = lambda response: "hello" in response and response["hello"].update(node="other")
+        yield relay
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wait", [None, 0])
 @pytest.mark.deadline
 def test_a_name_whose_lookup_hangs_fails_no_call(name, endpoint, monkeypatch, wait):
-    over, resolve = threading.Event(), socket.getaddrinfo
+    over = threading.Event()
 
-    def hang(host, *arguments):
-        if host.endswith(".test"):
-            over.wait(TIMEOUT)
-            raise socket.gaierror("the name server is away")
-        return resolve(host, *arguments)
+    def hang(*_):
+        over.wait(TIMEOUT)
+        raise socket.gaierror("the name server is away")
 
-    monkeypatch.setattr(socket, "getaddrinfo", hang)
+    with monkeypatch.context() as patch:
+        patch.setattr(socket, "getaddrinfo", hang)
+        client = conch.Client(["n1.test:1", "n2.test:1", endpoint])
+        client.get(name)
     try:
-        with conch.Client(["n1.test:1", "n2.test:1", endpoint]) as client, client.lock(name, wait=wait):
+        with client, client.lock(name, wait=wait):
             assert not free(name)
     finally:
         over.set()
@@ -71,76 +57,135 @@ def test_a_name_whose_lookup_hangs_fails_no_call(name, endpoint, monkeypatch, wa
 @pytest.mark.slow
 @pytest.mark.parametrize("hung_first", [True, False])
 @pytest.mark.deadline
-def test_a_hung_endpoint_does_not_block_a_redirect(name, endpoint, hung, mock_node, hung_first):
-    mock_node.error = {"code": "CELL_ELSEWHERE", "endpoints": [endpoint]}
-    endpoints = [hung, mock_node.endpoint] if hung_first else [mock_node.endpoint, hung]
-    with conch.Client(endpoints) as client, client.lock(name, wait=0):
+def test_a_hung_endpoint_does_not_block_a_redirect(name, endpoint, hung, relay, hung_first):
+    relay.reject("hello", "CELL_ELSEWHERE", endpoints=[endpoint])
+    with conch.Client([hung, relay.endpoint] if hung_first else [relay.endpoint, hung]) as client, client.lock(name, wait=0):
         assert not free(name)
 
 
-def test_a_redirect_keeps_the_order_of_the_listed_nodes(name, endpoint, relay, mock_node):
-    mock_node.error = {"code": "CELL_ELSEWHERE", "endpoints": [relay.endpoint, endpoint]}
-    with conch.Client([mock_node.endpoint, endpoint]) as client:
-        client.get(name)
-        assert client._transport.endpoints == [endpoint, relay.endpoint, mock_node.endpoint]
+def test_a_redirect_keeps_the_order_of_the_listed_nodes(name, endpoint, relay, other):
+    relay.reject("hello", "CELL_ELSEWHERE", endpoints=[endpoint, other.endpoint])
+    with conch.Client([relay.endpoint, other.endpoint]) as client:
+        assert client.get(name) is None
+    assert "range" in other.operations
 
 
-def test_the_client_returns_to_the_first_node_that_serves_again(name, endpoint, relay, mock_node, monkeypatch):
-    mock_node.error = {"code": "NO_LEADER"}
-    monkeypatch.setattr(_transport, "_FIRST", 600)  # a busy machine must not cause a switch
+def test_the_client_returns_to_the_first_node_that_serves_again(name, relay, other, monkeypatch):
+    monkeypatch.setattr(_router, "_RETURN_INTERVAL", 0.05)
     relay.cut()
-    with conch.Client([mock_node.endpoint, relay.endpoint, endpoint]) as client, client.lock(name, ttl=600) as lock:
-        transport = client._transport
+    with conch.Client([relay.endpoint, other.endpoint]) as client, client.lock(name) as lock:
+        relay.heal(rejecting("whoAmI", "NO_LEADER"))
+        until(lambda: client.get(name) or relay.operations.count("whoAmI") > 1)
+        assert set(relay.operations) == {"hello", "whoAmI"}  # no call goes to a node without a quorum
         relay.heal()
+        until(lambda: client.get(name) or "range" in relay.operations)
+        lock.put(name, "moved")
+        assert "txn" in relay.operations
+
+
+def test_the_check_of_a_hung_first_node_delays_no_call(name, relay, other, monkeypatch):
+    monkeypatch.setattr(_router, "_RETURN_INTERVAL", 0.01)
+    relay.cut()
+    with conch.Client([relay.endpoint, other.endpoint]) as client:
         client.get(name)
-        assert transport._serving == endpoint
-        assert "WhoAmI" not in mock_node.methods
-
-        for failed in _connections._failed:
-            _connections._failed[failed] -= _transport._RETURN_INTERVAL
-        until(lambda: client.get(name) or transport._serving == relay.endpoint)
-        assert mock_node.methods == ["OpenSession", "WhoAmI"]  # no call went to the node that has no quorum
-        lock.check()
-
-
-def test_the_check_of_a_hung_first_node_delays_no_call(name, endpoint, hung, monkeypatch):
-    monkeypatch.setattr(_transport, "_FIRST", 600)
-    monkeypatch.setattr(_transport, "_LEAST", 600)
-    _connections._failed[hung] = conch._clock._now() - _transport._RETURN_INTERVAL
-    methods = []
-    with conch.Client([hung, endpoint]) as client:
-        spy(client, lambda method, _: methods.append(method))
-        until(lambda: client.get(name) or "WhoAmI" in methods)
-        for _ in range(3):
+        relay.heal(on_response=lambda _: DROP)
+        until(lambda: client.get(name) or "whoAmI" in relay.operations)
+        for _ in range(20):
             client.get(name)
-        assert not client._transport._return_checks.has_free_slot()
-    assert methods.count("WhoAmI") == 1
+    assert relay.operations == ["hello", "whoAmI"]
+
+
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_call_fails_if_no_node_has_a_leader_for_long(name, relay, relayed, monkeypatch):
+    def reject(operation, _):
+        if operation != "hello":
+            raise conch.ConchError("NO_LEADER", "injected")
+
+    monkeypatch.setattr(conch._dispatcher, "_CALL_TIMEOUT", 6)  # longer than the timeout for silence
+    relay.on_request = reject
+    with raises("NO_LEADER"):
+        relayed.get(name)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("round_trip", [0.15, pytest.param(0.3, marks=pytest.mark.full)])
 @pytest.mark.deadline
 def test_a_distant_node(name, round_trip):
-    far = Relay(round_trip)
-    try:
-        with conch.Client(far.endpoint) as client:
-            with client.lock(name) as lock:
-                assert not client.lock(name).acquire(timeout=0.1)
-                assert not lock.wait_lost(4)  # includes a keep-alive and a probe
-                lock.put(name, "far")
-            assert free(name)
-            assert client.get(name) == "far"
-            assert client.once(name + "/job", lambda *_: None, cron="@yearly").ran
-    finally:
-        far.close()
+    with contextlib.closing(Relay(round_trip)) as far, conch.Client(far.endpoint) as client:
+        with client.lock(name) as lock:
+            assert not client.lock(name).acquire(timeout=0.1)
+            assert not lock.wait_lost(4)  # includes a keep-alive and a probe
+            lock.put(name, "far")
+        assert free(name)
+        assert client.get(name) == "far"
+        assert client.once(name + "/job", lambda *_: None, cron="@yearly").ran
 
 
-def test_an_address_of_an_unsupported_family_is_skipped(name, monkeypatch):
+def test_an_address_of_an_unsupported_family_is_skipped(name, endpoint, monkeypatch):
     """That is what localhost has on a machine without IPv6."""
-    port = int(os.environ["CONCH_ENDPOINTS"].rpartition(":")[2])
+    port = int(endpoint.rpartition(":")[2])
     unsupported = 255, socket.SOCK_STREAM, 0, "", ("::1", port, 0, 0)
     usable = socket.getaddrinfo("127.0.0.1", port, 0, socket.SOCK_STREAM)
-    monkeypatch.setitem(_connections._addresses, f"localhost:{port}", [unsupported, *usable])
-    monkeypatch.setitem(_connections._failed_addresses, f"127.0.0.1:{port}", 0)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [unsupported, *usable])
     with conch.Client(f"localhost:{port}") as client:
-        assert "kvs" not in client._transport.attempt("Range", {"key": name}, TIMEOUT)
+        assert client.get(name) is None
+
+
+@pytest.fixture
+def tls_relay(tmp_path, monkeypatch):
+    """A relay that requires a client certificate. The environment names the files of the node n2 as the client's."""
+    cli("certs", "create", "--dir", tmp_path, *[f"--node=n{i}=127.0.0.1" for i in (1, 2, 3)])
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(tmp_path / "nodes-ca.pem"))
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_cert_chain(tmp_path / "n1.pem", tmp_path / "n1.key")
+    context.set_alpn_protocols(["conch-standby"])
+    for variable, file in {"CONCH_CACERT": "nodes-ca.pem", "CONCH_CERT": "n2.pem", "CONCH_KEY": "n2.key"}.items():
+        monkeypatch.setenv(variable, str(tmp_path / file))
+    with contextlib.closing(Relay(tls=context)) as relay:
+        yield relay
+
+
+def test_a_renewed_client_certificate_is_used(name, tls_relay, tmp_path):
+    def serial_number():
+        client.get(name)
+        return tls_relay.clients[-1].socket.getpeercert()["serialNumber"]
+
+    tls_relay.on_response = lambda response: "hello" in response and response["hello"].update(credentialExpiresInMs=100)
+    with conch.Client(tls_relay.endpoint) as client:
+        first = serial_number()
+        for suffix in "pem", "key":
+            (tmp_path / f"n3.{suffix}").replace(tmp_path / f"n2.{suffix}")
+        until(lambda: client.get(name) or tls_relay.accepted > 1)
+        assert serial_number() != first
+
+
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_holder_announces_its_standby(name, tls_relay, monkeypatch):
+    monkeypatch.setattr(_router, "_STANDBY_DELAY", 0.01)
+    tls_relay.on_response = lambda response: "hello" in response and response["hello"].update(node=f"n{tls_relay.accepted}")
+    with conch.Client(tls_relay.endpoint) as client, client.lock(name, ttl=3):
+        until(lambda: len(tls_relay.clients) == 2)
+        assert [peer.socket.selected_alpn_protocol() for peer in tls_relay.clients] == [None, "conch-standby"]
+
+
+def test_a_wrong_cluster_key_fails_a_call_at_once(name, tls_relay):
+    key = "fPJ7GI0DT36KUjgDBLUaw8CJaeJ38hs1pgtI_EdmmXgHd1UQ247QQCk9msafdDDbun2t5jzpgimeBLedInhz0Q"
+    with conch.Client(f"conch://{key}@{tls_relay.endpoint}") as client, raises("UNAVAILABLE") as caught:
+        client.get(name)
+    assert "the cluster key in CONCH_URL does not match" in caught.value.message and "CONCH_CACERT" not in caught.value.message
+    assert tls_relay.accepted == 1
+
+
+def test_a_renewed_token_is_sent_before_the_old_one_expires(name, relay, tmp_path, monkeypatch):
+    """The node has no authentication, and rejects only WhoAmI with such tokens."""
+    file, sent = tmp_path / "token", []
+    file.write_text("conch_old")
+    monkeypatch.setenv("CONCH_CREDENTIAL_FILE", str(file))
+    relay.on_response = lambda response: "hello" in response and response["hello"].update(credentialExpiresInMs=100)
+    relay.on_request = lambda _, fields: "credential" in fields and (sent.append(fields["credential"]), file.write_text("conch_new"))
+    with conch.Client(relay.endpoint) as client, client.lock(name):
+        until(lambda: len(sent) == 2)
+        client.resize(name + "/semaphore", 2)
+    assert sent == ["conch_old", "conch_new"] and relay.accepted == 1

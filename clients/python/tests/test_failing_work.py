@@ -8,7 +8,7 @@ from unittest import mock
 import conch
 import pytest
 from conch import _retry_log
-from support import TIMEOUT, async_until, cli, python, raises, rpc, spy, until
+from support import TIMEOUT, async_until, cli, python, raises, rpc, until
 
 
 def endings(name):
@@ -44,15 +44,9 @@ def test_lead_campaigns_again_and_logs_the_traceback(name, caplog, error):
     assert [reason for _, reason in endings(name)] == [f"failed: the function raised {type(error).__name__}"] * 2 + [""]
 
 
-def test_lead_repeats_a_rejected_campaign(client, name):
-    rejections = [conch.ConchError("PERMISSION_DENIED", "the role is missing")]
-
-    def reject(method, body):
-        if rejections:
-            raise rejections.pop()
-
-    spy(client, reject)
-    assert client.lead(name, lambda leader: leader.term) == 1 and not rejections
+def test_lead_repeats_a_rejected_campaign(relay, relayed, name):
+    relay.reject("openSession", "PERMISSION_DENIED", times=1)
+    assert relayed.lead(name, lambda leader: leader.term) == 1 and relay.operations.count("openSession") == 2
 
 
 def test_lead_ends_when_another_term_cannot_help(client, name):
@@ -81,21 +75,15 @@ def test_retried_error_of_a_job_is_printed_by_default(name, option):
     assert output == f"job {name!r}: ZeroDivisionError: division by zero; this attempt has failed\n"
 
 
-def test_watch_reports_a_rejected_credential_and_resumes(client, name, caplog):
-    rejections = []
-
-    def reject(method, body):
-        if len(rejections) < 5:
-            rejections.append(method)
-            raise conch.ConchError("UNAUTHENTICATED", "the token has expired")
-
-    values = client.watch_leader(name)
+def test_watch_reports_a_rejected_credential_and_resumes(relay, relayed, name, caplog):
+    values = relayed.watch_leader(name)
     assert next(values) is None
-    spy(client, reject)
+    relay.reject("hello", "UNAUTHENTICATED", times=2)
+    relay.disconnect()
     with conch.elect(name, value="here"):
         assert next(values) == "here"
     until(lambda: caplog.messages)
-    assert caplog.messages == [f"{name!r}: ConchError: the token has expired (UNAUTHENTICATED); retrying until the credential is accepted"]
+    assert caplog.messages == [f"{name!r}: ConchError: injected (UNAUTHENTICATED); retrying until the credential is accepted"]
 
 
 def test_lasting_cause_is_repeated_at_a_low_rate(monkeypatch):

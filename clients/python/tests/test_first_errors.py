@@ -1,10 +1,11 @@
 """The errors of a new user name their remedy."""
 
-import socket
+import contextlib
 
 import conch
 import pytest
-from conch import _transport
+from conch import _dispatcher
+from relay import Relay
 
 
 @pytest.mark.parametrize("option", ["timeout", "blocking", "blocking_timeout"])
@@ -15,15 +16,21 @@ def test_options_of_other_libraries_point_to_wait(option):
             create("x", **{option: 0})
 
 
-def test_closed_plain_connections_are_reported_once_and_suggest_tls(monkeypatch):
-    errors = [ConnectionResetError(), ConnectionResetError()]
-
-    def reset(*args, **options):
-        raise errors.pop() if errors else socket.timeout()  # a later timeout must not hide the reason
-
-    monkeypatch.setattr(_transport._Dialer, "connect", reset)
-    monkeypatch.setattr(_transport, "_LEAST", 1.0)
-    with conch.Client("127.0.0.1:23901,127.0.0.1:23902") as client, pytest.raises(conch.ConchError) as caught:
-        client.get("x")
-    assert "127.0.0.1:23901, 127.0.0.1:23902" in str(caught.value)
+def test_closed_plain_connections_are_reported_once_and_suggest_tls(relay, monkeypatch):
+    monkeypatch.setattr(_dispatcher, "_SILENCE_TIMEOUT", 1.0)
+    with contextlib.closing(Relay()) as other:
+        relay.cut()
+        other.cut()
+        with conch.Client([relay.endpoint, other.endpoint]) as client, pytest.raises(conch.ConchError) as caught:
+            client.get("x")
+    assert f"{relay.endpoint}, {other.endpoint} do not answer" in str(caught.value)
     assert str(caught.value).count("set CONCH_CACERT") == 1
+
+
+def test_a_token_does_not_go_to_another_machine_without_tls(relay, monkeypatch):
+    monkeypatch.setattr("conch._credentials._is_loopback", lambda host: False)
+    with conch.Client(relay.endpoint, token="conch_token") as client, pytest.raises(conch.ConchError, match="without TLS"):
+        client.get("x")
+    assert not relay.accepted
+    with conch.Client(relay.endpoint, token="conch_token", insecure=True) as client:
+        assert client.get("x") is None

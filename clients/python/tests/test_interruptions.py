@@ -106,10 +106,7 @@ def test_exception_at_every_line_frees_the_lock(client, name, use, options, erro
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("multiplexed", [False, True])
-def test_exception_at_every_line_leaves_the_object_usable_at_once(client, name, monkeypatch, multiplexed):
-    if multiplexed:
-        monkeypatch.setattr("conch._multiplexer._MIN_CONCURRENCY", 0)
+def test_exception_at_every_line_leaves_the_object_usable_at_once(client, name):
     lock = client.lock(name)
 
     def attempt(_):
@@ -266,13 +263,24 @@ def test_a_stored_exit_method_does_not_end_another_lock(client, name):
         first.check()
 
 
-def test_release_at_exit_and_without_threads(name):
+def test_release_at_exit(name):
     python(f"""
 import atexit, conch
 first, second = conch.lock("{name}/1", ttl=600), conch.lock("{name}/2", ttl=600)
 first.acquire(), second.acquire()
 atexit.register(first.release)
-conch._workers._workers().dispatch = lambda pool: False
-second.release()
+
+class Owner:
+    def __del__(self, release=second.release):  # it runs after the interpreter has stopped the other threads
+        release()
+
+owner = Owner()
 """)
     assert free(name + "/1") and free(name + "/2")
+
+
+def test_a_process_without_threads_can_read_but_not_lock(client, name, monkeypatch):
+    monkeypatch.setattr("conch._engine._start_native_thread", lambda *_: False)
+    assert client.get(name) is None
+    with pytest.raises(RuntimeError, match="cannot start a thread"):
+        client.lock(name).acquire()

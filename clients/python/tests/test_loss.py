@@ -1,16 +1,18 @@
 """How a holder learns of a loss, and how waiters and leaders go on after one."""
 
 import asyncio
-import itertools
+import ctypes
 import logging
 import queue
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, spy, until
+from relay import DROP
+from support import TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, until
 
 
 def depose(leader):
@@ -38,34 +40,6 @@ def test_a_deadline_is_reported_without_a_response(name, relay):
     assert lock.acquire()
     relay.cut()
     assert errors.get(timeout=TIMEOUT).code == "SESSION_OVER"
-
-
-@pytest.mark.parametrize(
-    ("failures", "reason"),
-    [
-        (["UNKNOWN_OUTCOME"], "CLAIM_BROKEN"),
-        (["NO_LEADER"], "CLAIM_BROKEN"),
-        (["UNAVAILABLE"], "CLAIM_BROKEN"),
-        (["OVERLOADED"], "NOT_HOLDER"),
-        (["NO_LEADER", "SESSION_NOT_FOUND"], "NOT_HOLDER"),
-        pytest.param(itertools.repeat("NO_LEADER"), "NOT_HOLDER", marks=pytest.mark.slow),
-    ],
-)
-def test_release_finds_the_reason_for_a_loss_after_a_node_failure(client, name, monkeypatch, failures, reason):
-    codes, errors = iter(failures), queue.Queue()
-
-    def fail(method, body):
-        if method == "Acquire" and (code := next(codes, None)):
-            raise conch.ConchError(code, "injected")
-
-    monkeypatch.setattr("conch._observer._POLL_DELAY", TIMEOUT)  # so that the periodic check finds the loss
-    monkeypatch.setattr("conch._sessions._PROBE", 0.1)
-    if reason == "CLAIM_BROKEN":
-        monkeypatch.setattr("conch._hold._LEAST", TIMEOUT)  # the node may be slow on a busy machine
-    with raises(reason), client.lock(name, ttl=600, on_lost=errors.put) as lock:
-        spy(client, fail)
-        break_lock(lock)
-        assert errors.get(timeout=TIMEOUT).code == "NOT_HOLDER"  # the holder does not wait for the reason
 
 
 def test_on_lost_may_release_and_may_fail(client, name, caplog):
@@ -192,17 +166,6 @@ with contextlib.suppress(conch.Lost), conch.lock("{name}", ttl=600) as lock:
     assert f"lost lock {name}: " in printed
 
 
-def test_a_keep_alive_that_reports_a_lost_grant_does_not_extend_the_lock(client, name, monkeypatch):
-    monkeypatch.setattr("conch._observer._POLL_DELAY", TIMEOUT)  # so that only the keep-alive finds the loss
-    monkeypatch.setattr("conch._sessions._PROBE", TIMEOUT)
-    with raises("CLAIM_BROKEN"), client.lock(name) as lock:
-        hold = lock._hold()
-        deadline = hold.deadline
-        break_lock(lock)
-        assert client._runtimes.current.sessions.renew([hold.observer])
-        assert hold.deadline == deadline and lock.wait_lost(TIMEOUT / 2)
-
-
 def test_a_holder_that_gives_its_session_up_closes_it_as_lost_after_its_work(client, name):
     errors = queue.Queue()
     with raises("SESSION_OVER"), client.lock(name, on_lost=errors.put) as lock:
@@ -231,60 +194,122 @@ def test_the_default_lock_delay_extends_the_session(client, options, ttl_ms, del
     assert (requested.session_ttl * 1000, requested.fields.get("lockDelayMs")) == (ttl_ms, delay_ms)
 
 
+def test_a_break_during_a_reconnect_has_its_reason_and_no_keep_alive_extends_the_lock(relay, relayed, name):
+    acknowledged = threading.Event()
+    with raises("CLAIM_BROKEN"), relayed.lock(name) as lock:
+        deadline = lock._hold().deadline
+        relay.cut()
+        break_lock(lock)
+        relay.heal(lambda operation, _: DROP if operation == "attachSession" else None, lambda r: "alive" in r and acknowledged.set())
+        assert acknowledged.wait(TIMEOUT)
+        relayed.get(name)  # the client has handled the acknowledgement
+        assert lock._hold().deadline == deadline
+        relay.heal()
+        relay.disconnect()
+        assert lock.wait_lost(TIMEOUT)
+
+
+def test_a_write_that_finds_the_lock_lost_gives_the_reason(relay, relayed, name):
+    relay.on_response = lambda response: DROP if "claim" in response else None
+    for write in lambda lock: lock.put(name, "late"), lambda lock: lock.set_value("late"):
+        with raises("CLAIM_BROKEN"), relayed.lock(name) as lock:
+            break_lock(lock)
+            write(lock)
+    assert relayed.get(name) is None
+
+
+def test_a_write_whose_response_is_lost_takes_effect_once(relay, relayed, name):
+    def lose(response):
+        if "txn" in response:
+            relay.heal()
+            relay.disconnect()
+            return DROP
+
+    with relayed.lock(name) as lock:
+        relay.on_response = lose
+        lock.put(name, "once")
+    assert relay.operations.count("txn") == 2 and rpc("Range", key=name)["kvs"][0]["version"] == "1"
+
+
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_loss_names_its_cause(name, relay, relayed):
+    with pytest.raises(conch.Lost, match="the cluster was not reached in time"), relayed.lock(name + "/outage", ttl=1) as lock:
+        relay.cut()
+        lock.wait_lost(TIMEOUT)
+    relay.heal()
+    with pytest.raises(conch.Lost, match="rejects the credential: injected"), relayed.lock(name + "/token", ttl=1) as lock:
+        relay.reject("hello", "UNAUTHENTICATED")
+        relay.disconnect()
+        lock.wait_lost(TIMEOUT)
+    with pytest.raises(conch.Lost, match="because it was stalled for"), conch.lock(name + "/stall", ttl=1):
+        ctypes.PyDLL(None).sleep(2)  # PyDLL keeps the interpreter's lock
+
+
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_frozen_clock_costs_no_lock(client, name, monkeypatch):
+    """freezegun and time-machine replace these functions."""
+    with monkeypatch.context() as patch:
+        for function in "time", "monotonic", "perf_counter":
+            patch.setattr(time, function, lambda: 1e9)
+        lock = client.lock(name, ttl=1)
+        assert lock.acquire() and not lock.wait_lost(1.5)
+    assert not lock.wait_lost(1.5)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["lock", "elect"])
 @pytest.mark.deadline
-def test_a_standby_survives_an_outage(name, relay, caplog, kind):
-    caplog.set_level(logging.INFO, "conch")
-    queued = (lambda: shown(name).get("waiterCount")) if kind == "lock" else conch.elect(name).candidates
-    with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(2) as pool:
-        standby, limited = getattr(client, kind)(name, ttl=3), getattr(client, kind)(name, ttl=3, wait=600)
+def test_a_standby_keeps_its_place_through_an_outage(name, relay, relayed, kind):
+    with ThreadPoolExecutor(2) as pool:
+        standby, limited = getattr(relayed, kind)(name, ttl=2), getattr(relayed, kind)(name, ttl=2, wait=600)
         with getattr(conch, kind)(name, ttl=600):
             waiting, giving_up = pool.submit(standby.acquire), pool.submit(limited.acquire)
-            until(lambda: standby.session and limited.session and queued())
+            session = until(lambda: limited.session and standby.session)
             relay.cut()
-            # chaos/procs/client.py recognizes a repeated request by this text.
-            until(lambda: f"requesting {name!r} again when the cluster is back" in caplog.text)
             with raises("SESSION_OVER"):
                 giving_up.result(TIMEOUT)
             relay.heal()
-        assert waiting.result(TIMEOUT) and standby.token
+        assert waiting.result(TIMEOUT) and standby.session == session and standby.remaining() > 0.9
 
 
-@pytest.mark.full
+@pytest.mark.slow
 @pytest.mark.deadline
-def test_threads_that_share_a_standby_survive_an_outage(name, relay, caplog):
+def test_threads_that_share_a_standby_queue_again_after_their_session_has_expired(name, relay, relayed, caplog):
     caplog.set_level(logging.INFO, "conch")
 
     def use():
         with standby as lock:
             return lock.token
 
-    with conch.Client(relay.endpoint) as client, ThreadPoolExecutor(2) as pool:
-        standby = client.lock(name, ttl=3)
+    with ThreadPoolExecutor(2) as pool:
+        standby = relayed.lock(name, ttl=1, lock_delay=0)
         with conch.lock(name, ttl=600):
             uses = [pool.submit(use) for _ in range(2)]
             until(lambda: standby.session and len(standby._lock.holds.open) == 2)
             relay.cut()
-            until(lambda: caplog.text.count("again when the cluster is back") >= 2)
+            until(lambda: not shown(name).get("waiterCount"))
             relay.heal()
+            until(lambda: f"requesting {name!r} again" in caplog.text)  # chaos/procs/client.py recognizes a repeated request by this text
         assert all([use.result(TIMEOUT) for use in uses])
 
 
-def test_a_claim_is_sent_again_if_its_session_ends_before_the_response(client, name, caplog):
+def test_a_claim_is_sent_again_if_its_session_ends_before_the_response(relay, relayed, name, caplog):
     caplog.set_level(logging.INFO, "conch")
     tokens = []
 
-    def deliver_first_attempt(method, body):
-        if method == "OpenSession" and not tokens:
-            opened = rpc(method, **body)
-            tokens.append(int(opened["acquire"]["token"]))
-            rpc("CloseSession", session=opened["session"])
+    def end_first_session(response):
+        if "openSession" in response and not tokens:
+            tokens.append(response["openSession"]["acquire"]["token"])
+            rpc("CloseSession", session=response["openSession"]["session"])
+            relay.disconnect()
+            return DROP
 
-    spy(client, deliver_first_attempt)
-    with client.lock(name) as lock:
+    relay.on_response = end_first_session
+    with relayed.lock(name) as lock:
         assert lock.token > tokens[0]
-    until(lambda: f"requesting {name!r} again" in caplog.text)  # chaos/procs/client.py recognizes a repeated request by this text
+    until(lambda: f"requesting {name!r} again" in caplog.text)
 
 
 def test_an_operator_can_end_a_wait(client, name):

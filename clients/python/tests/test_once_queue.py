@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from conch._runtime import _MIN_WAITERS
 from support import TIMEOUT, async_until, shown, until
 
 pytestmark = pytest.mark.slow
@@ -20,7 +19,7 @@ def count_waiters(name):
 
 @SCHEDULES
 def test_queued_calls_return_while_the_winner_runs(name, schedule):
-    finish, callers = threading.Event(), _MIN_WAITERS + 2  # the last calls wait in the client
+    finish, callers = threading.Event(), 6
 
     with ThreadPoolExecutor(callers) as threads:
         try:

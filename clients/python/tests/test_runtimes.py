@@ -18,6 +18,7 @@ SCENARIOS = [
     "take_turns",
     "outlive_the_ttl_and_hear_of_a_loss",
     "write_more_than_the_socket_buffers_hold",
+    "outlive_the_ttl_without_yielding",
     "release_for_a_caller_that_has_ended",
     "close_with_a_waiter",
     "child_leaves_the_parent_alone",

@@ -1,12 +1,11 @@
 """Races between threads. Each test pauses one thread at the worst moment, and lets another thread run."""
 
-import gc
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conch import _lock, _workers
-from support import TIMEOUT, break_lock, spy, until
+from conch import _lock
+from support import TIMEOUT, break_lock, until
 
 
 class Pause:
@@ -20,28 +19,27 @@ class Pause:
 
 @pytest.fixture
 def pause():
-    """Ends with the test at the latest, because all tests share the monitor's thread."""
+    """Ends with the test at the latest, because the client's engine may be waiting in it."""
     pause = Pause()
     yield pause
     pause.over.set()
 
 
-def test_acquire_returns_while_the_monitor_checks_the_guard(client, name, pause):
+def test_acquire_returns_while_the_engine_checks_the_guard(client, name, pause):
     lock = client.lock(name, ttl=600)
+    remember = lock._lock.holds.remember
 
-    def pause_monitor(*_):
-        if not pause.reached.is_set():
-            guard = lock._hold().guard
-            is_over = guard.is_over
-            guard.is_over = lambda: pause.wait() or is_over()
-            pause.reached.wait(TIMEOUT)
+    def pause_engine_before_delivery(caller, hold):
+        remember(caller, hold)
+        if hold:
+            is_over = hold.guard.is_over
+            hold.guard.is_over = lambda: pause.wait() or is_over()
+            assert pause.reached.wait(TIMEOUT)
 
-    spy(client, pause_monitor)
+    lock._lock.holds.remember = pause_engine_before_delivery
     assert lock.acquire()
-    assert pause.reached.is_set()
     pause.over.set()
-    until(lambda: lock._hold().observer._poll or not lock.locked())  # the monitor has continued
-    lock.check()
+    lock.put(name, "the engine has continued")
 
 
 def test_a_loss_just_before_acquire_returns_is_reported(client, name, pause):
@@ -52,8 +50,8 @@ def test_a_loss_just_before_acquire_returns_is_reported(client, name, pause):
     def lose_before_delivery(caller, hold):
         remember(caller, hold)
         if hold:
-            report = hold.report_loss
-            hold.report_loss = lambda: report() or pause.wait()
+            report = hold.handle_end
+            hold.handle_end = lambda: report() or pause.wait()
             break_lock(lock)
             assert pause.reached.wait(TIMEOUT)
 
@@ -95,24 +93,3 @@ def test_two_threads_first_use_a_lock_after_a_fork(client, name, monkeypatch):
     monkeypatch.setattr(_lock, "_Holds", acquire_in_another_thread)
     assert not lock.acquire(blocking=False)
     assert lock.locked()
-
-
-@pytest.mark.parametrize("allocations", range(6))
-def test_a_background_job_ends_during_a_garbage_collection(allocations):
-    workers, thresholds = _workers._Workers(), gc.get_threshold()
-    workers._background = dict.fromkeys(range(20), workers._closes)
-
-    def end_a_job(*_):
-        workers._background.pop(19, None)
-
-    gc.collect()
-    dicts = [{} for _ in range(200)]  # a dict from the free list would start no collection
-    gc.callbacks.append(end_a_job)
-    gc.set_threshold(gc.get_count()[0] + allocations)
-    try:
-        closing = workers.closing_sessions()
-    finally:
-        gc.set_threshold(*thresholds)
-        gc.callbacks.remove(end_a_job)
-    del dicts
-    assert closing[:19] == list(range(19))

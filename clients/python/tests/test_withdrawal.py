@@ -1,89 +1,82 @@
 """A lock request that nobody waits for leaves no lock behind, however long the cluster fails to respond."""
 
 import asyncio
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, free, raises, shown, spy, until
+from relay import DROP
+from support import TIMEOUT, async_until, free, raises, shown, until
 
 
-class Stall:
-    """Loses the responses to OpenSession, and all other requests, until it is ended."""
+def stall(relay):
+    """Let only OpenSession with a claim reach the node, and lose its response."""
+    relay.on_request = lambda operation, fields: None if operation in ("hello", "whoAmI") or "acquire" in fields else DROP
+    relay.on_response = lambda response: DROP if "openSession" in response else None
 
-    def __init__(self, client):
-        self.lookups, self.over = 0, threading.Event()  # lookups are the requests for the session without the claim
-        self._exchange, client._transport.exchange = client._transport.exchange, self._lose
-        client._transport.timeout = lambda *_: 0  # each round of a withdrawal is one attempt
-        client._transport._update_search = lambda *_: None
 
-    def _lose(self, endpoint, method, body, timeout, *rest, **options):
-        if self.over.is_set():
-            return self._exchange(endpoint, method, body, TIMEOUT, *rest, **options)
-        if "acquire" in body:
-            self._exchange(endpoint, method, body, TIMEOUT, *rest, **options)
-        else:
-            self.lookups += 1
-        raise conch.ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer")
+def end_stall(relay):
+    relay.heal()
+    relay.disconnect()
+
+
+def time_out_when(condition, monkeypatch):
+    monkeypatch.setattr(conch._session._Session, "give_up_at", lambda _: 0 if condition() else float("inf"))
 
 
 @pytest.fixture(autouse=True)
-def no_first_round(monkeypatch):
-    monkeypatch.setattr(conch._hold, "_LEAST", 0)
+def no_wait_for_withdrawals(long_timeouts, monkeypatch):
+    monkeypatch.setattr(conch._closing, "_SILENCE_TIMEOUT", 0)
 
 
-def test_cancelled_request_is_withdrawn_after_a_stall(name):
+def test_cancelled_request_is_withdrawn_after_a_stall(relay, name):
     async def main():
-        async with conch.AsyncClient() as client:
-            stall = Stall(client)
+        async with conch.AsyncClient(relay.endpoint) as client:
+            stall(relay)
             request = asyncio.ensure_future(client.lock(name).acquire())
             await async_until(lambda: shown(name).get("holders"))
             request.cancel()
-            await async_until(lambda: stall.lookups >= 3)
-            stall.over.set()
+            await asyncio.wait([request])
+            assert not free(name)
+            end_stall(relay)
             await async_until(lambda: free(name))
 
     asyncio.run(main())
 
 
-def test_request_that_has_timed_out_is_withdrawn_after_a_stall(client, name, monkeypatch):
-    monkeypatch.setattr(conch._acquisition, "_LEAST", 0)
-    stall = Stall(client)
+def test_request_that_has_timed_out_is_withdrawn_after_a_stall(relay, relayed, name, monkeypatch):
+    time_out_when(lambda: not free(name), monkeypatch)
+    stall(relay)
     with raises("UNAVAILABLE"):
-        client.lock(name, wait=0).acquire()
+        relayed.lock(name, wait=0).acquire()
     assert not free(name)
-    stall.over.set()
-    until(lambda: free(name) and not client._runtimes.current.unconfirmed)
+    end_stall(relay)
+    until(lambda: free(name) and not relayed._engines.current.dispatcher.tasks)
 
 
-def test_close_ends_the_withdrawal_with_a_warning(client, name, monkeypatch, caplog):
-    monkeypatch.setattr(conch._acquisition, "_LEAST", 0)
-    stall, lock = Stall(client), client.lock(name, wait=0)
+def test_close_ends_the_withdrawal_with_a_warning(relay, relayed, name, monkeypatch, caplog):
+    time_out_when(lambda: not free(name), monkeypatch)
+    stall(relay)
     with raises("UNAVAILABLE"):
-        lock.acquire()
-    until(lambda: stall.lookups)
-    client.close()
-    assert lock._hold().withdrawn.wait(TIMEOUT)
+        relayed.lock(name, wait=0).acquire()
+    relayed.close()
     assert until(lambda: caplog.text).count(f"so {name} may stay held") == 1
+    until(lambda: not relay.clients)
 
 
-def test_request_that_has_never_had_a_connection_is_not_withdrawn(name):
-    async def main():
-        async with conch.AsyncClient() as client:
-            bodies = []
-            spy(client, lambda _, body: bodies.append(body))
+@pytest.mark.parametrize("unanswered", ["cancelClaim", "openSession"])
+def test_close_warns_of_a_request_that_it_cannot_withdraw(relay, relayed, name, caplog, unanswered):
+    relay.on_request = lambda operation, _: DROP if operation == unanswered else None
+    with ThreadPoolExecutor(1) as pool, conch.lock(name):
+        waiting = pool.submit(relayed.lock(name, ttl=10).acquire)
+        until(lambda: unanswered in relay.operations or shown(name).get("waiterCount"))
+        relayed.close()
+        assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 15.5 s") == 1
+        assert waiting.exception(TIMEOUT).code == "CLOSED"
 
-            def refuse(*_):
-                raise ConnectionRefusedError
 
-            client._transport._dialer.connect = refuse
-            client._transport._update_search = lambda *_: None
-            lock = client.lock(name)
-            request = asyncio.ensure_future(lock.acquire())
-            await async_until(lambda: bodies)
-            hold = lock._hold()
-            request.cancel()
-            await async_until(lambda: hold.closing.done.is_set)
-            assert [body for body in bodies if "acquire" not in body] == []
-
-    asyncio.run(main())
+def test_request_that_no_node_has_accepted_is_not_withdrawn(relay, relayed, name):
+    relay.reject("hello", "UNAUTHENTICATED", times=1)
+    with raises("UNAUTHENTICATED"):
+        relayed.lock(name).acquire()
+    assert relayed.get(name) is None and "openSession" not in relay.operations

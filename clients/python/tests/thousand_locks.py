@@ -1,7 +1,7 @@
 """Holds 1,000 locks, and prints the median number of threads and the CPU milliseconds per second. PYTHONPATH selects the client."""
 
+import os
 import statistics
-import threading
 import time
 
 import conch
@@ -13,5 +13,5 @@ with conch.Client() as client:
     began, threads = time.process_time(), []
     for _ in range(SECONDS):
         time.sleep(1)
-        threads.append(threading.active_count())
+        threads.append(len(os.listdir("/proc/self/task")))
     print(statistics.median(threads), (time.process_time() - began) * 1000 / SECONDS)

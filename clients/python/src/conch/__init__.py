@@ -11,7 +11,7 @@ The environment variable CONCH_URL has the URL that conch access prints. Without
 separated by commas. Client(url) and Client("host:port,host:port") override them. CONCH_CREDENTIAL_FILE names the file with the access
 token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files for TLS, as for the conch command.
 
-Background threads renew each lock, and notice when an operator breaks it. If the cluster is unreachable, the client reports
+A background thread renews each lock, and notices when an operator breaks it. If the cluster is unreachable, the client reports
 the lock as lost before the cluster can grant it to another client.
 """
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import inspect
 import warnings
 from types import TracebackType
@@ -11,15 +10,14 @@ from typing import Any, Coroutine, List, Optional, Type, TypeVar, Union
 
 from ._callers import _Caller, _caller
 from ._clock import _now
-from ._errors import Lost, NotGranted, _invalid
+from ._errors import ConchError, Lost, NotGranted, _invalid
 from ._events import _T, _complete, _wait_for
 from ._guard import _follow_lifetime
 from ._hold import _Hold
 from ._holds import _enclosing
-from ._limits import _OPENING
 from ._lock import _finish_release, _Lock
 from ._loss import _LossHandler
-from ._messages import Candidate, Predecessor, _lossy_value, _read_or_missing, _utf8
+from ._messages import Candidate, Predecessor, _lossy_value, _utf8
 from ._options import _Duration, _timeout_seconds
 from ._scope import _enter_scope, _exits_scope, _Scope
 
@@ -99,7 +97,7 @@ class _Claim:
             return None
         ended = str(p["ended"]).replace("END_", "").lower()
         operator = p.get("reason", ""), p.get("by", ""), p.get("byIdentity", "")
-        return Predecessor(int(p.get("token", 0)), p.get("session", ""), ended, _lossy_value(p), *operator)
+        return Predecessor(int(p.get("token", 0)), str(p.get("session", "")), ended, _lossy_value(p), *operator)
 
     def locked(self) -> bool:
         """Return True if this object holds the lock."""
@@ -215,27 +213,29 @@ class _Claim:
 
     async def _put(self, key: str, value: str, temporary: bool, caller: _Caller, blocking: bool) -> None:
         _utf8(value)
-        hold = self._checked(caller)
-        await hold.runtime.request(functools.partial(hold.put, key, value, temporary), blocking)
+        await self._checked(caller).put(key, value, temporary, blocking)
 
     async def _set_value(self, value: str, caller: _Caller, blocking: bool) -> None:
         _utf8(value)
         if self._lock.options.items[0].get("mode", "EXCLUSIVE") != "EXCLUSIVE":
             raise _invalid(self.name, "only an exclusive lock can have a value")
-        hold = self._checked(caller)
-        await hold.runtime.request(functools.partial(hold.set_value, value), blocking)
+        await self._checked(caller).set_value(value, blocking)
 
     async def _candidates(self, blocking: bool) -> List[Candidate]:
         self._require_election("candidates")
-        runtime = self._lock.runtimes.current
-        read = functools.partial(_read_or_missing, runtime.transport.call, "ShowElection", {"name": self.name}, _now(), _OPENING)
-        candidates = (await runtime.request(read, blocking)).get("election", {}).get("candidates", [])
-        return [Candidate(c["session"], _lossy_value(c), c.get("priority", 0), c.get("labels", {})) for c in candidates]
+        try:
+            shown = await self._lock.engines.current.call("showElection", {"name": self.name}, blocking)
+        except ConchError as e:
+            if e.code != "NOT_FOUND":
+                raise
+            return []
+        candidates = shown.get("election", {}).get("candidates", [])
+        return [Candidate(str(c["session"]), _lossy_value(c), c.get("priority", 0), c.get("labels", {})) for c in candidates]
 
     async def _transfer(self, to: Union[Candidate, str], caller: _Caller, blocking: bool) -> None:
         self._require_election("transfer")
         hold, session = self._checked(caller), to.session if isinstance(to, Candidate) else to
-        await hold.runtime.request(functools.partial(hold.transfer, session), blocking)
+        await hold.transfer(session, blocking)
         await self._lock.release(hold, caller, False, blocking)
 
     def _require_election(self, method: str) -> None:

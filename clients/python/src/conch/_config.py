@@ -20,6 +20,7 @@ class _Settings:
     def __init__(self, given: _Endpoints, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, cell: Optional[str]) -> None:
         url, listed = _choose_url(_join_endpoints(given))
         self.endpoints = url.endpoints if url and not listed else _read_endpoints(listed or "127.0.0.1:7654")
+        self.variable = "CONCH_URL" if url else "CONCH_ENDPOINTS"  # in which an error suggests checking the addresses
         self.cell = cell or (url and url.cell) or os.environ.get("CONCH_CELL", "").strip()
         self.cluster = frozenset(self.endpoints), self.cell or "default"  # clients that are equal in this share their fencing tokens
         self.credentials = _Credentials(token, tls, insecure, url)

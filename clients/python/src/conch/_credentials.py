@@ -56,10 +56,6 @@ class _Credentials:
     def may_send_token(self, host: str) -> bool:
         return self.uses_tls() or self._insecure or _is_loopback(host)
 
-    def certificate(self) -> Optional[ssl.SSLContext]:
-        """Return the TLS context if it may have a client certificate. A renewed certificate file yields another context."""
-        return self.tls() if self._tls or os.environ.get("CONCH_CERT") else None
-
     def server_name(self, host: str) -> str:
         """Return the name that the certificate of the node at a host must have."""
         return _CLUSTER_NAME if self.cluster_key else host

@@ -14,16 +14,14 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
-import threading
-import time
-from contextvars import ContextVar
-from typing import Any, Callable, Coroutine, Dict, Hashable, Optional, Sequence, TypeVar
+import os
+from typing import Any, Callable, Coroutine, Dict, Optional, Sequence, TypeVar
 
-from ._green import _green, _Sleeper
+from ._clock import _now
+from ._green import _green, _Sleeper, _unpatched
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
-_on_worker = ContextVar("conch worker", default=False)  # the running thread is one of the client's
 
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
@@ -70,7 +68,8 @@ def _any_set(events: Sequence[_Event]) -> bool:
 
 class _ThreadSleeper:
     def __init__(self) -> None:
-        self._asleep, self._first = threading.Lock(), threading.Lock()
+        new_lock = _unpatched("_thread", "allocate_lock")
+        self._asleep, self._first = new_lock(), new_lock()
         self._asleep.acquire()
 
     def sleep(self, seconds: float) -> None:
@@ -82,20 +81,20 @@ class _ThreadSleeper:
 
 
 def _new_sleeper() -> _Sleeper:
-    """Return a sleeper that lets the other greenlets of a caller's thread run, even if locks are not patched."""
-    green = None if _on_worker.get() else _green()
-    return (green and not green.threads and green.new_sleeper()) or _ThreadSleeper()
+    """Return a sleeper that lets the other greenlets of a caller's thread run."""
+    green = _green()
+    return (green and green.new_sleeper()) or _ThreadSleeper()
 
 
 def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
-    end = math.inf if timeout is None else time.monotonic() + timeout
-    sleeper = _new_sleeper()
+    end = math.inf if timeout is None else _now() + timeout
+    sleeper, process = _new_sleeper(), os.getpid()
     wake = sleeper.wake
     try:
         for event in events:
             event.wakers[wake] = None
-        while not _any_set(events):
-            left = end - time.monotonic()
+        while not _any_set(events) and process == os.getpid():  # a forked child may have inherited the greenlet that waits
+            left = end - _now()
             if left <= 0:
                 return False
             sleeper.sleep(min(left, _MAX_BLOCK))
@@ -105,13 +104,11 @@ def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
             event.wakers.pop(wake, None)
 
 
-def _pause(seconds: float) -> None:
-    """Sleep. A patched time.sleep would give each native worker thread an event loop of its own."""
-    _block((), seconds)
-
-
 async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking: bool) -> bool:
-    """Wait until one of the events is set. False: the timeout has passed. A task needs no thread for this."""
+    """Wait until one of the events is set. False: the timeout has passed. In a forked child, the wait also ends.
+
+    A task needs no thread for this.
+    """
     if _any_set(events):
         return True
     if blocking:
@@ -133,43 +130,27 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
 
 
 class _Gate:
-    """Admits the first per_key tickets of each key, and the first total tickets of all keys. The others wait in order."""
+    """Admits one ticket at a time, in order."""
 
-    def __init__(self, per_key: int, total: int = 0) -> None:
-        self.per_key, self.total = per_key, total
+    def __init__(self) -> None:
         self.tickets: Dict[_Ticket, None] = {}  # one for each caller
-        self.lines: Dict[Hashable, Dict[_Ticket, None]] = {}  # the same by key
-        self.waiting: Dict[_Ticket, None] = {}  # the tickets that are not admitted yet
 
 
 class _Ticket(_Event):
     """A place at a gate. The event is set when the ticket is admitted."""
 
-    def __init__(self, gate: _Gate, key: Hashable) -> None:
+    def __init__(self, gate: _Gate) -> None:
         super().__init__()
-        self._gate, self._key = gate, key
-        self._line = gate.lines.setdefault(key, {})
+        self._tickets = gate.tickets
 
     def join(self) -> None:
-        gate = self._gate
-        gate.waiting[self] = self._line[self] = gate.tickets[self] = None
-        if len(self._line) <= gate.per_key or len(gate.tickets) <= gate.total:
-            self.set()
-            gate.waiting.pop(self, None)
-        else:
-            self._admit()
+        self._tickets[self] = None
+        self._admit()
 
     def leave(self) -> None:
-        self._line.pop(self, None)
-        self._gate.tickets.pop(self, None)
-        self._gate.waiting.pop(self, None)
-        if self._gate.waiting:
-            self._admit()
-        if not self._line and self._key is not None and self._gate.lines.get(self._key) is self._line:
-            self._gate.lines.pop(self._key, None)  # a ticket that joins at this moment is at worst admitted early
+        self._tickets.pop(self, None)
+        self._admit()
 
     def _admit(self) -> None:
-        for ticket in list(self._line)[: self._gate.per_key] + list(self._gate.tickets)[: self._gate.total]:
-            if ticket in self._gate.waiting:
-                ticket.set()
-                self._gate.waiting.pop(ticket, None)
+        for first in list(self._tickets)[:1]:
+            first.set()

@@ -1,21 +1,23 @@
 """Adapts the client to gevent and eventlet, which replace threads or sockets with versions for greenlets.
 
-If threads are patched, the client's workers are greenlets, and wait for their sockets in the library's event loop. If only sockets
-are patched, the workers stay native threads, and a caller waits for them in the event loop, so that other greenlets go on.
+The engine stays a native thread with unpatched sockets. A caller waits for it in the library's event loop, so that other greenlets go on.
 """
 
 from __future__ import annotations
 
-import _thread
+import _socket
 import contextlib
+import functools
 import importlib
+import os
 import socket
 import sys
-import threading
+from collections import deque
 from typing import Any, Callable, Optional, Protocol
 
 _EVENTLET_WAIT = 0.25  # seconds after which a socket is registered again, since a forked child shares and changes eventlet's epoll set
-_EVENTLET_POLL = 0.005  # seconds between the checks of a greenlet that waits for a native thread
+
+_Callback = Callable[[], object]
 
 
 class _Sleeper(Protocol):
@@ -29,76 +31,115 @@ class _Sleeper(Protocol):
 class _Green:
     """A library that has patched the process."""
 
-    def __init__(self, threads: bool) -> None:
+    def __init__(self, library: str, threads: bool) -> None:
+        self._library = sys.modules[library]
         self.threads = threads  # they are greenlets
         self.current: Callable[[], Any] = sys.modules["greenlet"].getcurrent
 
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        """Let other greenlets run until a socket may be ready, or the time is over."""
+    def unpatched(self, module: str, name: str) -> Any:
+        raise NotImplementedError
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        """Return a function by which any thread has a callback called in the event loop of this thread."""
         raise NotImplementedError
 
     def new_sleeper(self) -> Optional[_Sleeper]:
         """Return a sleeper that a native thread can wake. None: the caller is the event loop itself, as in a signal handler."""
         raise NotImplementedError
 
-
-class _Gevent(_Green):
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        sockets = importlib.import_module("gevent.socket")
-        with contextlib.suppress(socket.timeout):
-            (sockets.wait_write if writing else sockets.wait_read)(descriptor, seconds)
-
-    def new_sleeper(self) -> Optional[_Sleeper]:
-        hub = sys.modules["gevent"].get_hub()
-        return None if self.current() is hub else _GeventSleeper(hub.loop)
+    def spawner(self) -> Callable[[_Callback], None]:
+        """Return a function by which any thread starts a greenlet in this thread."""
+        schedule, spawn = self.scheduler(), self._library.spawn
+        return lambda work: schedule(functools.partial(spawn, work))
 
 
-class _GeventSleeper:
-    def __init__(self, loop: Any) -> None:
-        self._loop, self._woken = loop, importlib.import_module("gevent.event").Event()
+class _GreenSleeper:
+    def __init__(self, schedule: Callable[[_Callback], None], wait: Callable[..., object], signal: _Callback) -> None:
+        self._schedule, self._wait, self._signal = schedule, wait, signal
 
     def sleep(self, seconds: float) -> None:
-        self._woken.wait(seconds)
+        self._wait(timeout=seconds)
 
     def wake(self) -> None:
-        self._loop.run_callback_threadsafe(self._woken.set)
+        self._schedule(self._signal)
+
+
+class _Gevent(_Green):
+    def unpatched(self, module: str, name: str) -> Any:
+        return sys.modules["gevent.monkey"].get_original(module, name)
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        schedule: Callable[[_Callback], None] = self._library.get_hub().loop.run_callback_threadsafe
+        return schedule
+
+    def new_sleeper(self) -> Optional[_Sleeper]:
+        if self.current() is self._library.get_hub():
+            return None
+        woken = importlib.import_module("gevent.event").Event()
+        return _GreenSleeper(self.scheduler(), woken.wait, woken.set)
 
 
 class _Eventlet(_Green):
-    def wait_for_socket(self, descriptor: int, writing: bool, seconds: float) -> None:
-        trampoline = sys.modules["eventlet.hubs"].trampoline
-        with contextlib.suppress(socket.timeout):
-            trampoline(descriptor, read=not writing, write=writing, timeout=min(seconds, _EVENTLET_WAIT), timeout_exc=socket.timeout)
+    def unpatched(self, module: str, name: str) -> Any:
+        return getattr(sys.modules["eventlet.patcher"].original(module), name)
+
+    def scheduler(self) -> Callable[[_Callback], None]:
+        hub = sys.modules["eventlet.hubs"].get_hub()
+        bridge: Optional[_EventletBridge] = getattr(hub, "_conch_bridge", None)
+        if not bridge or bridge.process != os.getpid():
+            bridge = _EventletBridge()
+            self._library.spawn_n(bridge.run)
+            hub._conch_bridge = bridge
+        return bridge.schedule
 
     def new_sleeper(self) -> Optional[_Sleeper]:
-        return None if self.current() is sys.modules["eventlet.hubs"].get_hub().greenlet else _EventletSleeper()
+        if self.current() is sys.modules["eventlet.hubs"].get_hub().greenlet:
+            return None
+        woken = importlib.import_module("eventlet.semaphore").Semaphore(0)
+        return _GreenSleeper(self.scheduler(), woken.acquire, woken.release)
 
 
-class _EventletSleeper:
-    """Polls, because eventlet has no call by which a native thread wakes a greenlet."""
+class _EventletBridge:
+    """A greenlet that calls the callbacks of native threads, because eventlet has no call by which such a thread wakes its event loop."""
 
-    def sleep(self, seconds: float) -> None:
-        sys.modules["eventlet"].sleep(min(seconds, _EVENTLET_POLL))
+    def __init__(self) -> None:
+        self.process = os.getpid()
+        self._callbacks: deque[_Callback] = deque()
+        self._reader, self._writer = _socket.socketpair()
+        self._reader.setblocking(False)
+        self._writer.setblocking(False)
 
-    def wake(self) -> None:
-        pass
+    def schedule(self, callback: _Callback) -> None:
+        self._callbacks.append(callback)
+        if self.process == os.getpid():
+            with contextlib.suppress(BlockingIOError):
+                self._writer.send(b"!")
+
+    def run(self) -> None:
+        trampoline = sys.modules["eventlet.hubs"].trampoline
+        while self.process == os.getpid():
+            with contextlib.suppress(BlockingIOError):
+                self._reader.recv(4096)
+            while self._callbacks:
+                self._callbacks.popleft()()
+            with contextlib.suppress(socket.timeout):
+                trampoline(self._reader.fileno(), read=True, timeout=_EVENTLET_WAIT, timeout_exc=socket.timeout)
 
 
 def _green() -> Optional[_Green]:
     """Return the library that has patched threads or sockets, if any. A program may patch after it has imported the client."""
+    if "greenlet" not in sys.modules:
+        return None
     patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
     if patched and (patched("_thread") or patched("socket")):
-        return _Gevent(patched("_thread"))
+        return _Gevent("gevent", patched("_thread"))
     patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
     if patched and (patched("thread") or patched("socket")):
-        return _Eventlet(patched("thread"))
+        return _Eventlet("eventlet", patched("thread"))
     return None
 
 
-def _start_thread(name: str, function: Callable[..., None], *arguments: object) -> None:
-    """Start a daemon thread. A greenlet gets no Thread object, since that prints a traceback if it ends in a forked child."""
+def _unpatched(module: str, name: str) -> Any:
+    """Return a function of the standard library as it was before gevent or eventlet replaced it."""
     green = _green()
-    if green and green.threads:
-        _thread.start_new_thread(function, arguments)
-    else:
-        threading.Thread(target=function, args=arguments, name=name, daemon=True).start()
+    return green.unpatched(module, name) if green else getattr(sys.modules.get(module) or importlib.import_module(module), name)

@@ -2,51 +2,38 @@
 
 from __future__ import annotations
 
-import contextlib
-import itertools
 import logging
+import math
 import os
+import sys
 import threading
 import weakref
-from typing import Any, Callable, Dict, List, Mapping, Optional, Protocol
+from typing import Callable, Dict, List, Optional
 
 from ._callers import _Caller
-from ._clock import _jitter, _now
-from ._connections import _FirstAttempt, _Interrupter
-from ._errors import ConchError, Lost
-from ._events import _Event, _Ticket
+from ._closing import _Closing
+from ._codec import _Message
+from ._dispatcher import _Request
+from ._engine import _Engine
+from ._errors import Lost
+from ._events import _Ticket
 from ._guard import _Guard
 from ._hold_state import _HoldState
-from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _RENEWED, _REPEAT
-from ._observer import _Observer
 from ._options import _Options
-from ._runtime import _Runtime
+from ._session import _Session, _Wait, _Write
 from ._term_reason import _LOST, _term_reason
-from ._transport import _max_transfer
-from ._workers import _Job, _log_later, _workers
-
-_OPENING_GRACE = 0.25  # seconds for which a withdrawal waits for the response to OpenSession, before it asks for the session itself
-_MAX_WITHDRAWALS = 4096  # that a process retries in the background; further claims end with their TTL
-
-
-class _HoldMonitor(Protocol):
-    """What a hold needs of the monitor of its process."""
-
-    def wake(self) -> None: ...
-
-    def remove(self, hold: _Hold) -> None: ...
+from ._workers import _log_later
 
 
 class _Hold(_HoldState):
     """A hold is requested, then held, and then lost or released. It never comes back from these two.
 
-    Its methods that send requests run on worker threads. The others may also run on a caller's thread.
+    The methods from inspect on run on the engine's thread. The others may also run on a caller's thread.
     """
 
-    def __init__(self, runtime: _Runtime, monitor: _HoldMonitor, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
-        super().__init__(runtime.transport, options, monitor.wake)
-        self.runtime, self.options, self._monitor = runtime, options, monitor
-        self.process = os.getpid()
+    def __init__(self, engine: _Engine, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
+        super().__init__(engine, options)
+        self.process = engine.process
 
         # Who uses the hold.
         self.owner = weakref.ref(owner)  # the thread or task that asked for it
@@ -57,36 +44,20 @@ class _Hold(_HoldState):
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.given_back = False
-        self.tickets: List[_Ticket] = []  # its places at the gates of the client
-        self.was_queued = False  # it has waited at one of them
+        self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
+        self.was_queued = False  # it has waited for one of them
         self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
-        # Its requests, and their results.
-        self.names: List[str] = []  # of all granted locks
-        self.grant: Mapping[str, Any] = {}  # the response that granted the claim
-        self.opening: Optional[Dict[str, Any]] = None  # finds the session while an OpenSession with the claim has no response
-        self.opening_timed_out = False
-        self.writing = threading.Lock()  # held while the session is opened or writes
-        self.sequences = itertools.count(1)  # of the requests that change something
-        self.needs_release = False  # closing the session is not enough, because it would not count as a release
+        # How it is given back. Closing the session is enough, unless the end must count as a release.
+        self.needs_release = "lockDelayMs" in options.fields or "atLeastMs" in options.fields
         self._resign_reason = ""
         self._has_temporary_keys = False
+        self._was_lost = False
 
-        # How it ends.
-        self.observer = _Observer(self)
-        self.opening_interrupter = _Interrupter(_Event())
-        self.closing: _Job[None] = _Job(self._close)
-        self._first_close = _FirstAttempt("CloseSession", self._prepare_close, _FIRST / 2)
-        self.withdrawn = _Event()  # the client has stopped trying to withdraw the claim, which may be long after closing
-        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
-        self._claim_sequence = 0  # of the claim to withdraw; 0: none was made
-        self._withdrawal_pending = False  # the cluster has not confirmed the withdrawal of the claim
-        self.left_behind = ""  # says what may then stay held
-        self._reporting = threading.Lock()  # taken by the thread that reports the loss
-        self._warning = threading.Lock()  # taken by the thread that warns of left_behind
-        self._closing_submitted = False
-        self._was_lost, self._given_back_at = False, 0.0
+        # Only the engine's thread uses these.
+        self._session: Optional[_Session] = None
+        self._is_loss_reported = self._is_closing = False
 
     @property
     def delivered(self) -> bool:
@@ -116,23 +87,6 @@ class _Hold(_HoldState):
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
 
-    def kept_until(self) -> float:
-        """Return until when at most the cluster keeps the place of the hold, if it was lost and is never released."""
-        return self.deadline + self.options.session_ttl + float(self.options.fields.get("lockDelayMs", 0)) / 1000
-
-    def report_loss(self) -> None:
-        """Log that the hold was lost and tell its holder, once. The holder's own release or transfer is no loss."""
-        lost = self._was_lost if self.given_back else not self.is_live()
-        error = self.over() if lost and self.delivered else None
-        if error and not (self._transferring and error.code == "CLAIM_TRANSFERRED") and self._reporting.acquire(False):
-            if error.code != "CLOSED":
-                self._log_loss(error)
-            if self.on_loss:
-                self.on_loss(self, error)
-
-    def _log_loss(self, error: Optional[Lost]) -> None:
-        _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
-
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
         if self.kind != "elections" or self.over():
@@ -141,241 +95,172 @@ class _Hold(_HoldState):
         if reason is not None:
             self._resign_reason, self.needs_release = reason, True
 
+    def request(self, wait: _Wait) -> None:
+        """Start to acquire the hold. The event decided tells of the result."""
+        self.engine.post(self._start_session, wait)
+
+    def end(self, code: str, why: str) -> None:
+        super().end(code, why)
+        if not self.given_back:
+            self.engine.post(self.handle_end)
+
     def give_back(self) -> None:
-        """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
+        """Start to release the hold, or to withdraw it if its caller never got it. The engine does the rest, and sets closed."""
         if self.process != os.getpid():  # the hold is the parent's
             return
-        self.end_if_reported()
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
-            self._was_lost, self._given_back_at = lost, _now()
+            self._was_lost = lost
             self.given_back = True
-        if not self._closing_submitted:
+        if not self.closed.is_set:
             self.end("NOT_HOLDER", "it was released")
-            multiplexer = self.runtime.multiplexer
-            multiplexer.submit(multiplexer.releases, self.closing, self._first_close, inline=True)
-            self._closing_submitted = True
+            self.engine.post(self._close, until=self.closed)
 
-    def put(self, key: str, value: str, temporary: bool) -> None:
+    async def put(self, key: str, value: str, temporary: bool, blocking: bool) -> None:
         self._has_temporary_keys = self._has_temporary_keys or temporary
-        self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}})
+        await self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}}, blocking)
 
-    def put_if_unchanged(self, key: str, value: str, revision: int) -> int:
-        """Set a key if it was last changed at a revision, or is missing for revision 0. Return the new revision, or 0 if not."""
+    async def put_if_unchanged(self, key: str, value: bytes, revision: int, blocking: bool) -> bool:
+        """Set a key if it was last changed at a revision, or is missing for revision 0. Report whether it was set."""
         txn = {"compares": [{"target": "MOD", "key": key, "number": revision}], "success": [{"put": {"key": key, "value": value}}]}
-        done = self._write_key(key, {"txn": txn})
-        return int(done["revision"]) if done["results"][0]["txn"].get("succeeded") else 0
+        done = await self._write_key(key, {"txn": txn}, blocking)
+        return bool(done["results"][0]["txn"].get("succeeded"))
 
-    def _write_key(self, key: str, operation: Mapping[str, Any]) -> Dict[str, Any]:
-        done = self._write("Txn", {"compares": [self.compare()], "success": [operation]})
+    async def _write_key(self, key: str, operation: _Message, blocking: bool) -> _Message:
+        is_held = {"target": "HELD_LOCK", "key": self.name, "number": self.token}
+        done = await self._write(_Write("txn", {"compares": [is_held], "success": [operation]}), blocking)
         if not done.get("succeeded"):
             self.end("NOT_HOLDER", f"another may hold it, and {key} was not written")
             self.check()
         return done
 
-    def set_value(self, value: str) -> None:
+    async def set_value(self, value: str, blocking: bool) -> None:
         self.needs_release = True  # so that the next holder can tell a finished predecessor from a failed one
-        fields = {"name": self.name, "token": self.token, "value": value}
-        self._write("Proclaim", {**fields, "lock": True} if self.kind == "locks" else fields)
+        fields = {"name": self.name, "token": self.token, "value": value, "lock": self.kind == "locks"}
+        await self._write(_Write("proclaim", fields), blocking)
 
-    def transfer(self, session: str) -> None:
-        self._transferring = True
+    async def transfer(self, session: str, blocking: bool) -> None:
+        write = _Write("transfer", {"name": self.name, "token": self.token, "to": session})
+
+        def conclude() -> None:  # the engine calls this too, because the caller may be interrupted
+            if not write.error:
+                self.end("CLAIM_TRANSFERRED", "the leadership was transferred")
+            self._transferring = not write.error or getattr(write.error, "code", "") == "CLAIM_TRANSFERRED"
+            self.needs_release = self.needs_release and not self._transferring
+
+        write.wakers[conclude] = None
         try:
-            self._write("Transfer", {"name": self.name, "token": self.token, "to": session})
-        except ConchError as e:
-            self._transferring = False
-            if e.code in _REPEAT:
-                self.end("NOT_HOLDER", "the outcome of the transfer is unknown, so another candidate may lead")
-            raise
-        self.needs_release = False
-        self.end("CLAIM_TRANSFERRED", "the leadership was transferred")
+            await self._write(write, blocking)
+        except Lost as e:
+            if e.code != "CLAIM_TRANSFERRED" or not write.sequence:  # otherwise only the response was lost
+                raise
+        finally:
+            if write.is_set:
+                conclude()
 
-    def _write(self, method: str, fields: Mapping[str, Any]) -> Dict[str, Any]:
+    async def _write(self, write: _Write, blocking: bool) -> _Message:
         """Send a request of the holder exactly once. It raises Lost if the claim is over."""
-        with self.writing:
-            self.check()
-            sequence = next(self.sequences)  # with it a repeated request takes effect once
-            body = {**fields, "session": self.session, "sequence": sequence, "acked": sequence - 1}
-            try:
-                return self._send_write(method, body)
-            except ConchError as e:
-                if e.code not in ("NOT_HOLDER", "SESSION_NOT_FOUND"):
-                    raise
-                with contextlib.suppress(ConchError):
-                    self.observer.verify(self.transport.timeout())  # finds the reason
-                if self.reported_end:
-                    self.ended.wait(_LEAST)  # for the operator's reason
-                self.check()
-                raise
+        self.engine.check_open()
+        self.check()
+        self.engine.post(self._start_write, write, until=write)
+        return await write.result(blocking)
 
-    def _send_write(self, method: str, body: Mapping[str, Any]) -> Dict[str, Any]:
-        """Repeat a write until the session's deadline. A large write can outlast that, and gets a second period after a renewal."""
-        transfer = _max_transfer(body)
-        try:
-            return self.transport.repeat(method, body, self.deadline, transfer=transfer)
-        except ConchError as e:
-            if not transfer or e.code not in _REPEAT or not self.is_live():
-                raise
-        return self.transport.repeat(method, body, self.deadline, transfer=transfer)
+    def inspect(self, now: float) -> float:
+        """Give the hold back if nobody can release it any more, and end it at its deadline. Return the deadline of a held lock."""
+        guarded = self.guard is not None  # before handle_end, which tells no caller whose acquire has yet to return
+        abandoned = self.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
+        if guarded and self.scoped and self.delivered and not self.given_back:
+            self._warn_of_missing_exit(abandoned)
+        if abandoned or self.given_back:
+            if not self._is_closing:
+                self.give_back()
+        elif not self.is_live():
+            self.handle_end()
+            if not guarded and now > self.kept_until():  # until then, Client.close confirms the stop
+                self.engine.holds.pop(self, None)
+        elif self.token:
+            dispatcher = self.engine.dispatcher
+            dispatcher.inspect_at = min(dispatcher.inspect_at, self.max_hold_deadline)
+            return self.deadline
+        return math.inf
 
-    def _prepare_close(self) -> Optional[Dict[str, Any]]:
-        """Return the body of CloseSession, if the release needs no other request."""
-        if not self.delivered or self._was_lost or self.needs_release or self._transferring:
-            return None
-        self.observer.interrupter.interrupt()
-        return {"session": self.session}
+    def _warn_of_missing_exit(self, abandoned: bool) -> None:
+        guard = self.guard
+        if not guard or not guard.is_over() or guard.was_exited():
+            return
+        if abandoned:
+            _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", self.name)
+        elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
+            guard.warned = True
+            advice = "it stays held until release() is called, or its object is garbage collected"
+            if sys.version_info[:2] in ((3, 13), (3, 14)):
+                advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
+            message = "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s"
+            _log_later(logging.WARNING, message, self.name, advice)
+
+    def _start_session(self, wait: _Wait) -> None:
+        if self.is_live():
+            self._session = _Session(self, wait)
+            self.engine.dispatcher.start(self._session)
+
+    def _start_write(self, write: _Write) -> None:
+        over = self.over()
+        if over or not self._session:
+            write.fail(over or Lost("NOT_HOLDER", f"{self.name}: it is not held yet"))
+        else:
+            self._transferring = self._transferring or write.operation == "transfer"
+            self._session.add_write(write)
+
+    def handle_end(self) -> None:
+        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once. Its own release or transfer is no loss."""
+        error = self.over()
+        if not error:
+            return
+        self.ended.set()  # the thread that ended the hold may have been interrupted
+        self.decided.set()
+        if self._session:
+            self._session.stop(error)
+        is_loss = (self._was_lost or not self.given_back) and not (self._transferring and error.code == "CLAIM_TRANSFERRED")
+        if is_loss and self.delivered and not self._is_loss_reported:
+            self._is_loss_reported = True
+            if error.code != "CLOSED":
+                _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
+            if self.on_loss:
+                self.on_loss(self, error)
 
     def _close(self) -> None:
         """End the session, and the claim with it. If no node answers, its TTL ends it."""
-        try:
-            self.report_loss()
-            self.observer.interrupter.interrupt()
-            if self._first_close.response is not None:
-                return
-            if self.delivered:
-                until = self._close_deadline()
-                if self._was_lost and self.reason_unknown:
-                    self._find_reason((_now() + until) / 2)  # the rest is for the release
-                if self._is_session_over() and "lockDelayMs" not in self.options.fields:
-                    self.needs_release = False  # the session may still live, and its interrupted work must not count as released
-                empty = self._release(until) if self.needs_release else self._transferring
-                self._close_session(empty, until)
-            else:
-                self._withdraw()
-        finally:
-            if self.on_closed:
-                self.on_closed(self)
-            self.on_closed = self._first_close.prepare = None  # they are parts of reference cycles
-            for ticket in self.tickets:
-                ticket.leave()
-            self._monitor.remove(self)
-
-    def _close_deadline(self) -> float:
-        """Return until when a caller waits: while the session is safe and any node responds, and at least for one response."""
-        return min(max(self.deadline, _now() + _FIRST), max(self._given_back_at, self.transport.served) + _LEAST)
-
-    def _is_session_over(self) -> bool:
-        """Report whether the holder has lost its session, or has given the session up."""
-        return self.delivered and self._reasons["first"][0] == "SESSION_OVER"
-
-    def _find_reason(self, until: float) -> None:
-        """Replace NOT_HOLDER with the cluster's reason for the loss, and add an operator's reason to SESSION_OVER."""
-        if self._reasons["first"][0] == "SESSION_OVER" and (reason := self.observer.read_operator_reason(until)):
-            self._reasons["first"] = "SESSION_OVER", reason
-            self._log_loss(self.over())
-        if self._reasons["first"][0] != "NOT_HOLDER" or not self.request:
+        if self._is_closing:
             return
-        try:
-            self.transport.repeat(self.method, self.request, until)
-        except ConchError as e:
-            if e.code.startswith("CLAIM_"):
-                self._reasons["first"] = e.code, e.message
+        self._is_closing = True
+        self.handle_end()
+        session, self._session = self._session, None  # the two refer to each other
+        if not session:
+            self.mark_closed()
+            self.withdrawn.set()
+        elif self.delivered:
+            self._release(session).start()
+        else:  # if the claim was granted meanwhile, the cancellation gives the next holder its predecessor's value
+            steps = [("cancelClaim", {"claimSequence": session.claim_sequence})] if session.claim_sequence else []
+            _Closing(self, session, steps, "", ends_claim=True).start()
 
-    def _release(self, until: float) -> bool:
-        """Report whether the claim was released. The request also confirms that the work has stopped, in case the claim was lost."""
+    def _release(self, session: _Session) -> _Closing:
+        """Return the task that releases the hold. After a loss, its requests confirm that the work has stopped."""
+        is_session_over = self._reasons["first"][0] == "SESSION_OVER"
+        steps: List[_Request] = []
+        # A session that its holder has given up may still live, and its interrupted work must not count as released.
+        if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
+            fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}
+            names = self.names if self._was_lost else [self.name]  # below feature level 7, each lost lock has a delay of its own
+            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": name}) for name in names]
+        ends_claim = (not self._was_lost if steps else self._transferring) and not self._has_temporary_keys
+        return _Closing(self, session, steps, _LOST if is_session_over else "", ends_claim)
 
-        def send(name: str, **fields: object) -> None:
-            body = {"session": self.session, "sequence": next(self.sequences), "name": name, "token": self.token, "ended": True, **fields}
-            self.transport.repeat("Release" if self.kind == "locks" else "Resign", body, until)
-
-        if not self._was_lost:
-            try:
-                send(self.name, **({"reason": self._resign_reason} if self._resign_reason else {}))
-                return True
-            except ConchError:
-                return False  # the end of the session ends the claim, too
-        for name in self.names:  # below feature level 7, each lock has a delay of its own
-            with contextlib.suppress(ConchError):  # the lock delay then runs its full length
-                send(name)
-        return False
-
-    def _withdraw(self) -> None:
-        """Cancel a claim that its caller never held. If it was granted meanwhile, the next holder gets its predecessor's value."""
-        while not self.writing.acquire(True, _OPENING_GRACE):
-            self.opening_interrupter.interrupt()
-        self._claim_sequence = self.request["sequence"] if self.request else 0
-        self.writing.release()
-        if not self.opening_interrupter.was_sent:  # as for most calls in an outage, whose withdrawals would delay releases after it
-            self.opening = None
-        self._withdrawal_pending = bool(self._claim_sequence or (self.opening and not self.session))
-        if not self.opening_timed_out:  # otherwise the caller has waited long enough for this cluster
-            self._send_withdrawal(self._close_deadline())
-        if self._withdrawal_pending:
-            self.runtime.unconfirmed[self.warn_if_unconfirmed] = None
-        self._continue_withdrawal()
-
-    def _continue_withdrawal(self) -> None:
-        """Retry in the background while the client lives. Sessions outlast an outage, so the claim could otherwise be granted."""
-        pool = _workers().withdrawals
-        if self._withdrawal_pending and not self.transport.closed.is_set:
-            if self.requeues or pool.queued() < _MAX_WITHDRAWALS:
-                job = pool.submit(_Job(self._retry_withdrawal))
-                if not job.was_cancelled:
-                    return
-            self.warn_if_unconfirmed()
-        if not self.transport.closed.is_set:  # otherwise Client.close warns
-            self.runtime.unconfirmed.pop(self.warn_if_unconfirmed, None)
-        self.withdrawn.set()
-
-    def _retry_withdrawal(self) -> None:
-        try:
-            if not self.transport.closed.is_set:
-                error = self._send_withdrawal(_now() + self.transport.timeout(), self.transport.closed)
-                if error and self._withdrawal_pending:
-                    self.runtime.warn_if_unauthenticated(self.name, error)
-                    self.transport.closed.wait(_jitter(_MAX_PAUSE))
-        finally:
-            self._continue_withdrawal()
-
-    def _send_withdrawal(self, until: float, stop: Optional[_Event] = None) -> Optional[ConchError]:
-        """Cancel the claim and close the session. Return the error with which the cancellation has failed, if any."""
-        error = None
-        try:
-            if not self.session and self.opening:  # the unanswered request may have acquired the lock, as sequence number 1
-                self.session = self.transport.repeat("OpenSession", self.opening, until, stop)["session"]
-                self._claim_sequence = next(self.sequences)
-            if self._claim_sequence:
-                body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": self._claim_sequence}
-                self.transport.repeat("CancelClaim", body, until, stop)
-        except ConchError as e:
-            error = e
-        code = error.code if error else ""
-        self._withdrawal_pending = code in _RENEWED
-        if not self.session and not self._withdrawal_pending:
-            self.opening = None
-        if self.session:
-            # The end of the session ends the claim too, but not its minimum hold time.
-            may_stay = self._withdrawal_pending or (code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
-            self.left_behind = self._describe_left_behind() if may_stay else ""
-            self._close_session(not self._claim_sequence, until)
-        return error
-
-    def warn_if_left_behind(self) -> None:
-        """Log once what may stay held after the withdrawal."""
-        if self.left_behind and self._warning.acquire(False):
-            _log_later(logging.WARNING, "%s", self.left_behind)
-
-    def warn_if_unconfirmed(self) -> None:
-        """Also warn if no node has answered the request that opens the session, which may have acquired the lock."""
-        if self._withdrawal_pending:
-            self.left_behind = self._describe_left_behind()
-        self.warn_if_left_behind()
-
-    def _describe_left_behind(self) -> str:
-        names, fields = ", ".join(item["name"] for item in self.options.items), self.options.fields
-        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
-        return f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
-
-    def _close_session(self, empty: bool, until: float) -> None:
-        """Close the session. Nobody waits for that if it has neither a claim nor keys.
-
-        For a lost claim without a delay of its own, this request confirms that the work has stopped, even after the session's end.
-        """
-        body = {"session": self.session, "reason": _LOST} if self._is_session_over() else {"session": self.session}
-
-        def close() -> None:
-            with contextlib.suppress(ConchError):  # it is over, or will be
-                self.transport.repeat("CloseSession", body, until, first=self._first_close)
-
-        if not empty or self._has_temporary_keys or not _workers().close_in_background(close):
-            close()
+    def mark_closed(self) -> None:
+        if self.on_closed:
+            self.on_closed(self)
+        if self.ticket:
+            self.ticket.leave()
+        self.on_closed = None  # it is part of a reference cycle
+        self.engine.holds.pop(self, None)
+        super().mark_closed()

@@ -1,74 +1,90 @@
-"""The part of a hold that keep-alives and long polls need: its session, its deadlines and why it has ended."""
+"""The part of a hold that its tasks need: its grant, its deadlines, and why it has ended."""
 
 from __future__ import annotations
 
+import logging
 import math
-import threading
-from typing import Any, Callable, Dict, Optional, Tuple
+from typing import Any, Dict, List, Mapping, Optional, Tuple
 
 from ._clock import _now
+from ._engine import _Engine
+from ._errors import ConchError
 from ._events import _Event
-from ._limits import _SAFE
 from ._options import _Options
-from ._transport import _Transport
+from ._workers import _log_later
 
 
 class _HoldState:
-    """What the cluster knows of one claim, and whether the claim is over. No method sends a request."""
+    """What the cluster knows of one claim, and whether the claim is over. Any thread may call the methods, which send no request."""
 
-    def __init__(self, transport: _Transport, options: _Options, on_end: Callable[[], None]) -> None:
-        self.transport = transport
+    def __init__(self, engine: _Engine, options: _Options) -> None:
+        self.engine, self.options = engine, options
         self.kind, self.name, self.ttl = options.kind, options.name, options.ttl
         self.session = ""
-        self.opened = math.inf  # when the session was opened
-        self.renewing = False  # the monitor keeps the session alive
-        self.deadline = math.inf  # until when the session is safe
-        self.renewed = -math.inf  # when the newest acknowledged keep-alive was sent
-        self._extending = threading.Lock()  # only worker threads take it
+        self.renewed = -math.inf  # when the request was sent from which the deadline counts
+        self.deadline = math.inf  # until when the session is safe; it applies once the hold has a token
         self.max_hold_deadline = math.inf  # when at_most ends the hold
-        self.token = 0  # until it is held
-        self.method = "Acquire" if self.kind == "locks" else "Campaign"
-        self.request: Optional[Dict[str, Any]] = None  # repeating it tells what became of the claim; None: unsent or refused
+
+        # The result of the request.
+        self.decided = _Event()  # the hold has a token or a failure, or has ended
+        self.failure: Optional[ConchError] = None
+        self.token = 0
+        self.names: List[str] = []  # of all granted locks
+        self.grant: Mapping[str, Any] = {}  # the response that granted the claim
+
+        # How it ends.
         self.ended = _Event()
-        # The code and text of an end that the cluster has reported. The claim ends as soon as the reason is known, or overdue.
-        self.reported_end: Optional[Tuple[str, str]] = None
-        self.reason_unknown = False  # the loss was reported without its cause, so the release asks again
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
-        self._on_end = on_end
+        self.closed = _Event()  # its caller need not wait any longer for the release or the withdrawal
+        self.withdrawn = _Event()  # the client has stopped trying to end the claim, which may be long after closed
+        self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
+        self.left_behind = ""  # says what may stay held, because the cluster has not confirmed the withdrawal
+        self._warner: Dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
 
     def is_live(self) -> bool:
         """Report whether the claim is still requested or held. A deadline that has passed ends it."""
-        if not self._reasons:
+        if self.token and not self._reasons:
             now = _now()
             if now >= self.deadline:
-                rejection = self.transport.rejection
-                why = f"the cluster rejects the credential: {rejection}" if rejection else "the cluster was not reached in time"
-                self.end("SESSION_OVER", why)
+                self.expire()
             elif now >= self.max_hold_deadline:
                 self.end("CLAIM_EXPIRED", "its maximum hold time (at_most) is over")
         return not self._reasons
 
-    def extend(self, sent: float) -> None:
-        """Count the deadline from when an acknowledged keep-alive was sent. After the deadline, that does not bring the claim back."""
-        with self._extending:
-            if self.is_live() and sent > self.renewed:
-                self.renewed, self.deadline = sent, sent + self.ttl * _SAFE
+    def expire(self) -> None:
+        """End the claim because no keep-alive was acknowledged in time."""
+        stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
+        if stall > self.ttl / 3:
+            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by a long call into C or a debugger"
+        elif rejection and rejection.code == "UNAUTHENTICATED":
+            why = f"the cluster rejects the credential: {rejection.message}"
+        else:
+            why = "the cluster was not reached in time"
+        self.end("SESSION_OVER", why)
 
     def end(self, code: str, why: str) -> None:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
-        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the long poll was faster than the response
+        if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the response to the transfer was lost
             code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
         self._reasons.setdefault("first", (code, why))
         self.ended.set()
-        self._on_end()
+        self.decided.set()
 
-    def end_if_reported(self) -> None:
-        """Stop waiting for the reason why the cluster has ended the claim or its session."""
-        if self.reported_end and self.is_live():
-            self.reason_unknown = True
-            self.end(*self.reported_end)
+    def kept_until(self) -> float:
+        """Return until when at most the cluster keeps the place of the hold, if it was lost and is never released."""
+        return self.deadline + self.options.session_ttl + float(self.options.fields.get("lockDelayMs", 0)) / 1000
 
-    def compare(self) -> Dict[str, Any]:
-        """Return the condition of a transaction that the claim is held."""
-        return {"target": "HELD_LOCK", "key": self.name, "number": self.token}
+    def note_left_behind(self) -> None:
+        names, fields = ", ".join([item["name"] for item in self.options.items]), self.options.fields
+        seconds = self.options.session_ttl + (fields.get("atLeastMs", 0) + fields.get("lockDelayMs", 0)) / 1000
+        self.left_behind = f"the cluster did not confirm the cancellation, so {names} may stay held for up to {seconds:.10g} s"
+
+    def warn_if_left_behind(self) -> None:
+        """Log once what may stay held after the withdrawal."""
+        call = object()
+        if self.left_behind and self._warner.setdefault("first", call) is call:
+            _log_later(logging.WARNING, "%s", self.left_behind)
+
+    def mark_closed(self) -> None:
+        self.closed.set()

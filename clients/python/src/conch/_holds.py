@@ -26,7 +26,7 @@ class _Holds:
 
     def __init__(self, exclusive: bool) -> None:
         self.process = os.getpid()
-        self.turn = _Gate(1) if exclusive else None  # admits one caller at a time, also while a lost holder still works
+        self.turn = _Gate() if exclusive else None  # admits one caller at a time, also while a lost holder still works
         self.open: Dict[_Hold, None] = {}  # those that are not closed yet, oldest first
         self.last: Optional[_Hold] = None  # the newest one that has had its turn
         self.entered_directly: Dict[_Hold, None] = {}  # by a call of __enter__ that awaits its call of __exit__

@@ -15,8 +15,8 @@ from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
 from ._errors import ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
-from ._limits import _RENEWED
 from ._loss import _LossHandler
+from ._messages import _is_transient
 from ._options import _accepts
 from ._retry_log import _describe_error, _RetryLog
 from ._workers import _log_later
@@ -43,14 +43,14 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, 
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
         timed_out = isinstance(e, NotGranted) and candidate._lock.options.wait is not None
-        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.runtimes.transport.closed.is_set
+        closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.engines.closed.is_set
         if process == os.getpid() and not timed_out and not closed:  # nobody sees the exception of a background task
             _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
         raise
 
 
 async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
-    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.runtimes.transport.closed
+    name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.engines.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     handled = sys.exc_info()[1]  # the caller may be in an except clause
     while process == os.getpid():  # a forked child must not campaign in its parent's place
@@ -157,6 +157,6 @@ def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> 
     """Report whether to campaign again after a campaign that has ended without a term."""
     if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
         return False
-    if error.code in _RENEWED:
+    if _is_transient(error) or error.code == "UNAUTHENTICATED":
         return retry or waits_forever
     return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))

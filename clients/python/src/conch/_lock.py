@@ -7,33 +7,36 @@ import math
 import os
 import threading
 import weakref
-from typing import Callable, Dict, List, Optional, Sequence
+from typing import Awaitable, Callable, Dict, List, Optional, Sequence
 
-from ._acquisition import _Acquisition, _pass_gate, _WaitCheck
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
+from ._engine import _Engines
 from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
 from ._events import _Ticket, _wait_for
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _Holds
-from ._limits import _FIRST, _MAX_PAUSE, _REPEAT
 from ._loss import _LossHandler
-from ._messages import _utf8
-from ._monitor import _monitor
+from ._messages import _is_transient, _utf8
 from ._options import _Options
-from ._runtime import _Runtimes
 from ._scope import _Scope
+from ._session import _Wait
 from ._workers import _log_later
 
 _YEAR = 31536000.0  # seconds; the cluster counts no longer wait
 _MAX_UNDER = 64  # tokens in one request, as the cluster allows
+_CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
+_INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
+_REQUEUE_PAUSE = 0.5  # seconds at most
+
+_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
 
 class _Lock:
     """What a lock object shares with the objects that its with statements yield."""
 
-    def __init__(self, runtimes: _Runtimes, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
-        self.runtimes, self.options = runtimes, options
+    def __init__(self, engines: _Engines, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
+        self.engines, self.options = engines, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
         self.holds = _Holds(options.exclusive)
@@ -56,17 +59,17 @@ class _Lock:
                 named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 outer = named + enclosing
-                acquisition = _Acquisition(hold, began, blocking, self.wait_check)
-                await acquisition.run([h.token for h in named], [h.token for h in enclosing], wait)
+                await self._wait_for_grant(hold, _Wait(began, wait, [h.token for h in named], [h.token for h in enclosing]), blocking)
                 self.holds.remember(caller, hold)
                 if not hold.decide_delivery(True):
                     raise _client_closed()
-                _monitor().wake()  # it reports a loss since the grant
+                if hold.ended.is_set:
+                    hold.engine.post(hold.handle_end)  # it reports a loss since the grant
                 return hold
             except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
                 if hold.process != os.getpid() and isinstance(e, ConchError):  # a child has inherited the greenlet that waits
                     raise _forked() from None
-                has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
+                has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
                 again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
                 hold.requeues = again
                 hold.give_back()
@@ -109,7 +112,7 @@ class _Lock:
                 raise ConchError("DEADLOCK", f"{name}: this thread or task holds or awaits it already, and would wait for itself")
 
     def _is_active_here(self, hold: _Hold) -> bool:
-        same_cluster = hold.transport.cluster == self.runtimes.transport.cluster
+        same_cluster = hold.engine.settings.cluster == self.engines.settings.cluster
         return same_cluster and not (hold.given_back or hold.is_abandoned() or hold.over())
 
     def _enclosing_locks(self, waiter: _Caller) -> List[_Hold]:
@@ -118,7 +121,7 @@ class _Lock:
         return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
 
     def _new_hold(self, scope: _Scope, caller: _Caller, waiter: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        hold = _Hold(self.runtimes.current, _monitor(), self.options, caller, waiter, scoped)
+        hold = _Hold(self.engines.current, self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
         if self.options.on_lost or self.options.cancel_on_loss or not blocking:
@@ -127,19 +130,27 @@ class _Lock:
         return hold
 
     async def _wait_for_turn(self, hold: _Hold, wait: Optional[float], blocking: bool) -> None:
-        _monitor().add(hold)  # first, so that the monitor undoes the further steps if the caller is interrupted
-        hold.runtime.check_open()
+        hold.engine.add_hold(hold)  # first, so that the engine undoes the further steps if the caller is interrupted
+        hold.engine.check_open()
         self.holds.open[hold] = None
         _enclose(hold)
-        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn, None), wait, blocking):
+        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), wait, blocking):
             raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{hold.name}: another thread of this program holds it")
         self.holds.last = hold
+
+    async def _wait_for_grant(self, hold: _Hold, wait: _Wait, blocking: bool) -> None:
+        hold.request(wait)
+        while not await _wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None, blocking):
+            if self.wait_check and wait.seconds != 0:
+                await self.wait_check()
+        if hold.failure:
+            raise hold.failure
+        hold.check()
 
     def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
-        hold.end_if_reported()
         over = hold.over()  # before given_back, or another thread's release could pass for a loss
         lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
@@ -151,43 +162,54 @@ class _Lock:
         await _finish_release(hold, lost if check else None, blocking)
 
 
+async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blocking: bool) -> bool:
+    """Report whether a hold was admitted in time. It keeps its ticket until it is closed, wherever its caller is interrupted."""
+    hold.ticket = ticket
+    ticket.join()
+    hold.was_queued = not ticket.is_set
+    await _wait_for((ticket, hold.ended), timeout, blocking)
+    if hold.ended.is_set:
+        ticket.leave()  # another thread may have closed the hold before the ticket had joined
+    hold.check()
+    return ticket.is_set
+
+
 async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
     if hold.process == os.getpid():
-        await _wait_for((hold.closing.done,), None, blocking)
-        hold.closing.result()
+        await _wait_for((hold.closed,), None, blocking)
     if lost:
-        raise hold.over() or lost  # the release may have found the reason
+        raise lost
 
 
 def _is_outage(error: BaseException, hold: _Hold) -> bool:
     """Report whether a wait has failed for want of a cluster. It ends a session before the deadline only if an operator says so."""
     if not isinstance(error, ConchError):
         return False
-    return error.code in _REPEAT or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
+    return _is_transient(error) or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
 
 
 async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
     """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
-    withdrawn = hold.closing.done
+    withdrawn = hold.closed
     if hold.process != os.getpid():
         return
-    if isinstance(error, ConchError) and hold.request:
+    if isinstance(error, ConchError):
         await _wait_for((withdrawn,), None, blocking)
         if hold.left_behind:
             error.message += f"; {hold.left_behind}"
             error.args = (f"{error.message} ({error.code})",)
         return
     withdrawn.wakers[hold.warn_if_left_behind] = None
-    if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _FIRST, blocking):  # later it goes on in the background
+    if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _INTERRUPTED_WAIT, blocking):
         hold.warn_if_left_behind()
 
 
 async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
     """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
     try:
-        await _wait_for((hold.closing.done,), None, blocking)
-        await _wait_for((hold.withdrawn, hold.transport.closed), None, blocking)
-        await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking)
+        await _wait_for((hold.closed,), None, blocking)
+        await _wait_for((hold.withdrawn, hold.engine.closed), None, blocking)
+        await _wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE), blocking)
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()

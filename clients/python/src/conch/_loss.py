@@ -13,7 +13,7 @@ from ._errors import Lost, _invalid, _log
 from ._events import _call_in_loop
 from ._hold import _Hold
 from ._options import _accepts
-from ._workers import _Job, _workers
+from ._workers import _workers
 
 _callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
 
@@ -40,7 +40,7 @@ class _LossHandler:
         if self._loop:
             _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
         else:
-            _workers().callbacks.submit(_Job(functools.partial(self._handle, hold, error)), inline=True)
+            _workers().callbacks.submit(functools.partial(self._handle, hold, error))
 
     def _handle(self, hold: _Hold, error: Lost) -> None:
         if hold.process != os.getpid():  # a child has inherited the greenlet that runs this

@@ -1,18 +1,20 @@
-"""Converts between Python values and the JSON of requests and responses."""
+"""Converts the messages of the cluster to the values and errors that callers get."""
 
 from __future__ import annotations
 
-import base64
-import json
 import math
 from dataclasses import dataclass
-from typing import Any, Callable, Dict, List, Mapping, Optional
-from urllib.parse import quote
+from typing import Any, Mapping, Optional
 
 from ._clock import _format_time
 from ._errors import ConchError
 
-_JSON = json.JSONEncoder(ensure_ascii=False)  # json.dumps would create one for each request
+_TRANSIENT = {"UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"}  # the codes after which a request is sent again
+_DETAILS = {  # the names in ConchError.details, which are those of the HTTP API
+    "holder": "holder", "token": "token", "position": "position", "holderLabels": "holder_labels", "retryAfterMs": "retry_after_ms",
+    "revision": "revision", "leaderEndpoint": "leader_endpoint", "endpoints": "endpoints",
+}
+_STOPPING_DETAILS = {"session": "session", "token": "token", "remainingMs": "remaining_ms", "lastHeardMs": "last_heard_ms"}
 
 
 @dataclass(frozen=True)
@@ -38,48 +40,27 @@ class Candidate:
     labels: Mapping[str, str]
 
 
-def _encode(body: Mapping[str, Any]) -> bytes:
-    return _utf8(_JSON.encode(body))
-
-
-def _in_cell(path: str, cell: str) -> str:
-    """Return a path with the parameter for a cell; none is needed for the first one."""
-    return f"{path}{'&' if '?' in path else '?'}cell={quote(cell, safe='')}" if cell else path
-
-
-def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
-    """Return the JSON of a node's response. None: it is not of Conch. A proxy's own errors may be JSON too."""
-    try:
-        answer = json.loads(text.decode())
-    except ValueError:
-        return None
-    return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
-
-
-def _is_cut_short(status: int, text: bytes) -> bool:
-    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
-    start = text.lstrip()[:1]
-    return start == b"{" or (status == 200 and not start)
-
-
 def _lossy_value(message: Mapping[str, Any]) -> str:
     """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
-    return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
+    value: bytes = message.get("value", b"")
+    return value.decode(errors="replace")
 
 
-def _http_error(error: Mapping[str, Any]) -> Dict[str, Any]:
-    """Convert the error HELD from its form within a response to the form of an HTTP error."""
-    details = {field: error[field] for field in ("code", "message", "definite") if field in error}
-    details.update({field: int(error[field]) for field in ("holder", "token", "position", "revision") if field in error})
+def _error_of(error: Mapping[str, Any]) -> ConchError:
+    """Convert the message Error."""
+    details = {"code": error.get("code", "INTERNAL"), "message": error.get("message", ""), "definite": error.get("definite", False)}
+    details.update({name: error[field] for field, name in _DETAILS.items() if field in error})
     if "sinceUnixMs" in error:
-        details["since"] = _format_time(int(error["sinceUnixMs"]))
-    if "holderLabels" in error:
-        details["holder_labels"] = error["holderLabels"]
+        details["since"] = _format_time(error["sinceUnixMs"])
     if "stopping" in error:
-        names = {"session": "session", "token": "token", "remaining_ms": "remainingMs", "last_heard_ms": "lastHeardMs"}
-        numbers = {name: int(error["stopping"].get(field, 0)) for name, field in names.items()}
+        numbers = {name: error["stopping"].get(field, 0) for field, name in _STOPPING_DETAILS.items()}
         details["stopping"] = {**numbers, "labels": error["stopping"]["labels"]} if "labels" in error["stopping"] else numbers
-    return details
+    return ConchError(details["code"], details["message"], details)
+
+
+def _is_transient(error: ConchError) -> bool:
+    """Report whether a retry may succeed. NOT_ENABLED with a time means that the cluster is starting."""
+    return error.code in _TRANSIENT or (error.code == "NOT_ENABLED" and "retry_after_ms" in error.details)
 
 
 def _describe_rejection(details: Mapping[str, Any]) -> str:
@@ -96,10 +77,6 @@ def _describe_rejection(details: Mapping[str, Any]) -> str:
     return text
 
 
-def _path(kind: str, name: str) -> str:
-    return f"/{kind}/{quote(_utf8(name), safe='').replace('.', '%2E')}"
-
-
 def _utf8(text: str) -> bytes:
     """Encode text. That of a file's name may have bytes in it that are none."""
     if not isinstance(text, str):
@@ -110,17 +87,8 @@ def _utf8(text: str) -> bytes:
         raise ConchError("INVALID_ARGUMENT", f"{text[max(0, e.start - 50) : e.end]!r} is not text in UTF-8") from None
 
 
-def _text_of(name: str, found: Optional[List[Any]]) -> Optional[str]:
-    if found and "valueBase64" in found[0]:
-        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text")
-    return found[0].get("value", "") if found else None
-
-
-def _read_or_missing(request: Callable[..., Any], *arguments: Any) -> Any:
-    """Return the answer to a read. If there is no such key or election, the answer has only the revision."""
+def _text_of(name: str, value: Optional[bytes]) -> Optional[str]:
     try:
-        return request(*arguments)
-    except ConchError as e:
-        if e.code != "NOT_FOUND":
-            raise
-        return e.details
+        return None if value is None else value.decode()
+    except UnicodeDecodeError:
+        raise ConchError("INVALID_ARGUMENT", f"{name}: its value is not text") from None

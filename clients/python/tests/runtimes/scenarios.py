@@ -128,12 +128,26 @@ def take_turns():
 
 
 def outlive_the_ttl_and_hear_of_a_loss():
-    losses = []
-    lock = client.lock(NAME, ttl=4, on_lost=losses.append)
+    def on_lost(error):
+        threads.append(conch._green._unpatched("_thread", "get_ident")())
+        losses.append(error)
+
+    losses, threads = [], []
+    lock = client.lock(NAME, ttl=4, on_lost=on_lost)
     assert call(lock.acquire)
     assert not call(lock.wait_lost, 5)
     rpc("BreakLock", name=NAME, token=lock.token, reason="test")
     assert until(lambda: losses)[0].code == "CLAIM_BROKEN", losses
+    if RUNTIME in ("gevent", "eventlet"):  # the callback may use the library's objects
+        assert threads == [conch._green._unpatched("_thread", "get_ident")()]
+
+
+def outlive_the_ttl_without_yielding():
+    with runtime.holding(client.lock(NAME, ttl=2)) as lock:
+        end = time.monotonic() + 3
+        while time.monotonic() < end:
+            pass
+        lock.check()
 
 
 def write_more_than_the_socket_buffers_hold():
@@ -166,18 +180,18 @@ def close_with_a_waiter():
 
 def child_leaves_the_parent_alone():
     """The child uses and closes the client, while the parent holds two locks and waits for a third."""
-    losses, codes, requests = [], [], []
+    losses, codes = [], []
     acquired, blocker = client.lock(NAME + "/acquired", ttl=600, on_lost=losses.append), conch.lock(NAME + "/awaited", ttl=600)
     assert call(acquired.acquire) and blocker.acquire()
     waiter = client.lock(blocker.name, ttl=600)
     join = runtime.spawn(lambda: codes.append(error_code(waiter.acquire)))
-    until(lambda: shown(blocker.name).get("waiterCount") and acquired._hold().observer._poll)
+    until(lambda: shown(blocker.name).get("waiterCount"))
+
+    links = client._engines.current.dispatcher.router.links
 
     def child():
-        request = conch._connections._Connection.request
-        conch._connections._Connection.request = lambda self, *sent: (requests.append(sent[1]), request(self, *sent))[1]
-        time.sleep(4.5)  # longer than the intervals of the monitor, its probes and the waiter's long poll
-        assert not requests, requests
+        assert links and all(link.is_closed for link in links), links
+        time.sleep(1.5)  # an inherited greenlet looks at its wait once a second
         assert not losses, losses
         assert codes in ([], ["CLOSED"]), codes  # a greenlet survives the fork
         assert not held.locked()
@@ -198,12 +212,11 @@ def child_leaves_the_parent_alone():
 
 
 def child_takes_no_response_of_the_parent():
-    """The parent's grant arrives while the child runs. The parent gets it with its first request."""
+    """The parent's grant arrives while the child runs."""
     blocker, waiter, claims = conch.lock(NAME, ttl=600), client.lock(NAME, ttl=600), []
-    conch._acquisition._PROBE_TIMEOUT = 600
     assert blocker.acquire()
     join = runtime.spawn(lambda: claims.append(error_code(waiter.acquire)))
-    until(lambda: shown(NAME).get("waiterCount") and waiter._hold().observer.interrupter._abort)
+    until(lambda: shown(NAME).get("waiterCount"))
     parent = os.getpid()
 
     def child():
