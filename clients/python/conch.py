@@ -5854,17 +5854,20 @@ class AsyncClient(_BaseClient[AsyncClaim]):
 
 _VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"
 _PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
-_default: Optional[Tuple[List[object], Client]] = None  # the client of the functions below, and its class and environment
+_default: Dict[Tuple[object, ...], Client] = {}  # has the client of the functions below, by its class and environment
 
 
 def _default_client() -> Client:
     """Return the same client while the environment stays the same, so that all callers share its connection."""
-    global _default
     new_client = getattr(sys.modules.get(_PUBLIC_MODULE), "Client", Client)  # a program's tests may have replaced conch.Client
-    origin, default = [new_client, *[os.environ.get(name) for name in _VARIABLES]], _default
-    if not default or default[0] != origin:
-        default = _default = origin, new_client()
-    return default[1]
+    origin = new_client, *map(os.environ.get, _VARIABLES)
+    client = _default.get(origin)
+    if client is None:
+        client = _default.setdefault(origin, new_client())  # threads that make their first calls at once agree on one client
+        for former in list(_default):
+            if former != origin:
+                _default.pop(former, None)
+    return client
 
 
 @_suggests_wait

@@ -3,10 +3,12 @@
 import os
 import shutil
 import ssl
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from support import cli, python
+from support import TIMEOUT, cli, python
 
 pytestmark = pytest.mark.skipif(not os.path.isdir("/proc/self/task"), reason="counts the threads in /proc")
 
@@ -117,3 +119,16 @@ def test_unchanged_tls_files_are_parsed_once(tmp_path, monkeypatch):
     os.remove(os.environ["CONCH_CACERT"])
     with pytest.raises(FileNotFoundError):
         conch.Client()
+
+
+def test_threads_that_make_their_first_calls_at_once_share_one_client(name, relay, monkeypatch):
+    all_inside = threading.Barrier(4, timeout=TIMEOUT)
+
+    def new_client(original=conch.Client):
+        all_inside.wait()
+        return original(relay.endpoint)
+
+    monkeypatch.setattr(conch, "Client", new_client)
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(conch.get, [name] * 4)) == [None] * 4
+    assert relay.accepted == 1

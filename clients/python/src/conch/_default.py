@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import Callable, Iterable, List, Mapping, Optional, Tuple
+from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple
 
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
@@ -15,17 +15,20 @@ from ._zone_name import _Zone
 
 _VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"
 _PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
-_default: Optional[Tuple[List[object], Client]] = None  # the client of the functions below, and its class and environment
+_default: Dict[Tuple[object, ...], Client] = {}  # has the client of the functions below, by its class and environment
 
 
 def _default_client() -> Client:
     """Return the same client while the environment stays the same, so that all callers share its connection."""
-    global _default
     new_client = getattr(sys.modules.get(_PUBLIC_MODULE), "Client", Client)  # a program's tests may have replaced conch.Client
-    origin, default = [new_client, *[os.environ.get(name) for name in _VARIABLES]], _default
-    if not default or default[0] != origin:
-        default = _default = origin, new_client()
-    return default[1]
+    origin = new_client, *map(os.environ.get, _VARIABLES)
+    client = _default.get(origin)
+    if client is None:
+        client = _default.setdefault(origin, new_client())  # threads that make their first calls at once agree on one client
+        for former in list(_default):
+            if former != origin:
+                _default.pop(former, None)
+    return client
 
 
 @_suggests_wait
