@@ -168,7 +168,6 @@ const crypto = require('node:crypto');
 const tls = require('node:tls');
 const net = require('node:net');
 const os = require('node:os');
-const perfHooks = require('node:perf_hooks');
 const dns = require('node:dns');
 const timers = require('node:timers');
 const node_vm = require('node:vm');
@@ -199,7 +198,6 @@ const crypto__namespace = /*#__PURE__*/_interopNamespaceDefault(crypto);
 const tls__namespace = /*#__PURE__*/_interopNamespaceDefault(tls);
 const net__namespace = /*#__PURE__*/_interopNamespaceDefault(net);
 const os__namespace = /*#__PURE__*/_interopNamespaceDefault(os);
-const perfHooks__namespace = /*#__PURE__*/_interopNamespaceDefault(perfHooks);
 const dns__namespace = /*#__PURE__*/_interopNamespaceDefault(dns);
 const timers__namespace = /*#__PURE__*/_interopNamespaceDefault(timers);
 
@@ -680,12 +678,12 @@ const wallClockNoiseMs = 2;
 
 /**
  * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
- * @param {() => number} monotonicNow
+ * @param {() => number} monotonicNow @param {() => number} wallNow
  */
-function readClocks(monotonicNow) {
+function readClocks(monotonicNow, wallNow) {
   const beforeMs = monotonicNow();
   const uptimeMs = os.uptime() * 1000;
-  const wallMs = Date.now();
+  const wallMs = wallNow();
   return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
 }
 
@@ -697,6 +695,7 @@ class SuspendAwareClock {
   /** By how much the suspensions may have been rounded up in total. */
   errorMs = 0;
   #monotonicNow;
+  #wallNow = Date.now; // so that a test that replaces Date later has no effect
   #last;
   #baseline; // the first reading after the last suspension
   #offsetMs;
@@ -705,7 +704,7 @@ class SuspendAwareClock {
   /** @param {() => number} monotonicNow */
   constructor(monotonicNow) {
     this.#monotonicNow = monotonicNow;
-    this.#last = readClocks(monotonicNow);
+    this.#last = readClocks(monotonicNow, this.#wallNow);
     this.#baseline = this.#last;
     this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
@@ -714,8 +713,8 @@ class SuspendAwareClock {
     const monotonicMs = this.#monotonicNow();
     // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
     const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(this.#wallNow() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow, this.#wallNow));
     return monotonicMs + this.#offsetMs;
   }
 
@@ -737,7 +736,9 @@ class SuspendAwareClock {
   }
 }
 
-const unfrozenNow = perfHooks.performance.now.bind(perfHooks.performance); // a test that freezes the clock later does not affect it
+// The fake timers of Sinon, Jest and Vitest replace performance.now and process.hrtime, but not process.uptime.
+const processUptime = process.uptime.bind(process);
+const unfrozenNow = () => processUptime() * 1000;
 const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
@@ -778,7 +779,6 @@ const engineText = `'use strict';
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
 const node_os = require('node:os');
-const node_perf_hooks = require('node:perf_hooks');
 const node_timers = require('node:timers');
 const node_net = require('node:net');
 const node_tls = require('node:tls');
@@ -802,12 +802,12 @@ const maxRetryPauseMs = 500;
 
 /**
  * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
- * @param {() => number} monotonicNow
+ * @param {() => number} monotonicNow @param {() => number} wallNow
  */
-function readClocks(monotonicNow) {
+function readClocks(monotonicNow, wallNow) {
   const beforeMs = monotonicNow();
   const uptimeMs = node_os.uptime() * 1000;
-  const wallMs = Date.now();
+  const wallMs = wallNow();
   return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
 }
 
@@ -819,6 +819,7 @@ class SuspendAwareClock {
   /** By how much the suspensions may have been rounded up in total. */
   errorMs = 0;
   #monotonicNow;
+  #wallNow = Date.now; // so that a test that replaces Date later has no effect
   #last;
   #baseline; // the first reading after the last suspension
   #offsetMs;
@@ -827,7 +828,7 @@ class SuspendAwareClock {
   /** @param {() => number} monotonicNow */
   constructor(monotonicNow) {
     this.#monotonicNow = monotonicNow;
-    this.#last = readClocks(monotonicNow);
+    this.#last = readClocks(monotonicNow, this.#wallNow);
     this.#baseline = this.#last;
     this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
@@ -836,8 +837,8 @@ class SuspendAwareClock {
     const monotonicMs = this.#monotonicNow();
     // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
     const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(this.#wallNow() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow, this.#wallNow));
     return monotonicMs + this.#offsetMs;
   }
 
@@ -859,7 +860,9 @@ class SuspendAwareClock {
   }
 }
 
-const unfrozenNow = node_perf_hooks.performance.now.bind(node_perf_hooks.performance); // a test that freezes the clock later does not affect it
+// The fake timers of Sinon, Jest and Vitest replace performance.now and process.hrtime, but not process.uptime.
+const processUptime = process.uptime.bind(process);
+const unfrozenNow = () => processUptime() * 1000;
 const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
@@ -3465,7 +3468,7 @@ class Session extends Task {
     const { rejection } = this.engine.router;
     if (rejection) return \`the cluster rejects the \${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: \${rejection.message}\`;
     if (stalledMs < this.ttlMs / 3) return "the cluster was not reached in time";
-    return \`this process was paused for \${(stalledMs / 1000).toFixed(1)} s, and sent no keep-alive\`;
+    return \`\${this.engine.host.pauseCause} for \${(stalledMs / 1000).toFixed(1)} s, so it sent no keep-alive\`;
   }
 
   /** @param {Message} outcome Of the first write. @param {boolean} suggestsLoss The caller then needs the reason before the outcome. */
@@ -3640,12 +3643,15 @@ class Host {
   #engines = new Map(); // by their settings
   /** @type {Event[]} */
   #events = [];
+  /** @type {string | object} */
+  #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
 
-  /** @param {(events: Event[]) => void} post @param {Record<string, string>} labels Of the process. */
-  constructor(post, labels) {
+  /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
+  constructor(post, { labels, pauseCause }) {
     this.#post = post;
     this.labels = labels;
+    this.pauseCause = pauseCause;
   }
 
   /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
@@ -3674,8 +3680,9 @@ class Host {
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
   }
 
-  /** @param {string | object} settings As JSON, unless they contain functions. */
-  #engineFor(settings) {
+  /** Returns the engine for the current settings, which are JSON unless they contain functions. */
+  #currentEngine() {
+    const settings = this.#settings;
     const running = this.#engines.get(settings);
     if (running) return running;
     const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
@@ -3686,8 +3693,9 @@ class Host {
   /** @param {Command} command */
   #execute(command) {
     const { op, id } = command;
+    this.#settings = command.settings ?? this.#settings;
     if (op in taskTypes) {
-      const engine = this.#engineFor(command.settings);
+      const engine = this.#currentEngine();
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
@@ -3707,9 +3715,9 @@ class Host {
   }
 
   /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
-  #reconfigure({ client, settings }) {
+  #reconfigure({ client }) {
     for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
-      const [from, to] = [task.engine, this.#engineFor(settings)];
+      const [from, to] = [task.engine, this.#currentEngine()];
       if (from === to || !task.isRepeatable) continue;
       from.run(() => from.remove(task));
       to.run(() => {
@@ -3720,8 +3728,8 @@ class Host {
   }
 
   /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
-  #disconnect({ client, settings }) {
-    const engine = this.#engines.get(settings);
+  #disconnect({ client }) {
+    const engine = this.#engines.get(this.#settings);
     engine?.run(() => {
       for (const task of engine.dispatcher.tasks) {
         if (task.client === client && task instanceof Closing) task.fail();
@@ -3797,16 +3805,16 @@ function checkLabels(name, labels) {
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
-const engineModules = { crypto: crypto__namespace, dns: dns__namespace, fs: fs__namespace, net: net__namespace, os: os__namespace, path: path__namespace, perf_hooks: perfHooks__namespace, timers: timers__namespace, tls: tls__namespace, util: util__namespace };
+const engineModules = { crypto: crypto__namespace, dns: dns__namespace, fs: fs__namespace, net: net__namespace, os: os__namespace, path: path__namespace, timers: timers__namespace, tls: tls__namespace, util: util__namespace };
 
 /** Returns the program of the worker. It uses import, because only Node gives such a program require. */
 const workerProgram = () => `
   const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
   Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
-    const { port, labels } = modules.at(-1).workerData;
+    const { port, ...callers } = modules.at(-1).workerData;
     const engine = {};
     ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
-    const host = new engine.Host((events) => port.postMessage(events), labels);
+    const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
     port.postMessage([{ id: 0, type: "ready" }]);
   });`;
@@ -3828,6 +3836,8 @@ class EngineThread {
   #listeners = new Map();
   /** @type {object[]} */
   #commands = [];
+  /** @type {unknown} */
+  #settings; // the last ones that the engine was given
   /** @type {any[]} */
   #events = [];
   #nextEvent = 0; // a listener can call drain, so the position in the events is shared
@@ -3835,6 +3845,11 @@ class EngineThread {
   /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
   constructor(usesWorker) {
     this.#usesWorker = usesWorker;
+  }
+
+  /** Says why the engine may not have run. */
+  get pauseCause() {
+    return this.#usesWorker ? "this process was paused" : "this process was paused or its event loop was blocked";
   }
 
   /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
@@ -3852,9 +3867,15 @@ class EngineThread {
     if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
   }
 
-  /** Sends a command without events. It uses no timer, because a program's tests may have replaced them. @param {object} command */
+  /**
+   * Sends a command without events. It uses no timer, because a program's tests may have replaced them.
+   * @param {Record<string, unknown>} command
+   */
   post(command) {
     if (!this.#handle) return;
+    // Settings can contain a whole CA bundle, so they travel only when they differ from the last ones.
+    if (command.settings === this.#settings) command.settings = undefined;
+    else this.#settings = command.settings ?? this.#settings;
     this.#commands.push(command);
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
@@ -3892,8 +3913,9 @@ class EngineThread {
   #launchWorker() {
     const { port1, port2 } = new node_worker_threads.MessageChannel();
     // The worker must not load the program's preloaded modules again.
-    const options = { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" }, transferList: [port2] };
-    const worker = new node_worker_threads.Worker(workerProgram(), { ...options, workerData: { port: port2, labels: processLabels() } });
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const workerData = { port: port2, labels: processLabels(), pauseCause: this.pauseCause };
+    const worker = new node_worker_threads.Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
     worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
@@ -3907,7 +3929,8 @@ class EngineThread {
     /** @type {any} */
     const engine = {};
     node_vm.compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
-    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), processLabels());
+    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
     this.#send = (batch) => host.receive(batch);
     this.#handle = timers__namespace.setInterval(() => {}, maxTimerMs);
   }
@@ -3921,6 +3944,7 @@ class EngineThread {
     this.#send = undefined;
     this.#handle = undefined;
     this.#commands = [];
+    this.#settings = undefined;
     this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
   }
 
@@ -4316,7 +4340,7 @@ class Hold {
     this.core.thread.drain();
     if (time >= Math.min(this.#deadline, this.#maxHoldDeadline)) {
       // In an outage, the engine has reported its doubt by now. It is silent only if it has not run.
-      const cause = this.#doubt || "this process was paused, and sent no keep-alive";
+      const cause = this.#doubt || `${this.core.thread.pauseCause}, so it sent no keep-alive`;
       if (this.#deadline < this.#maxHoldDeadline) this.end("SESSION_OVER", cause);
       else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     }
@@ -5193,9 +5217,9 @@ class JobCall {
    * @returns {Promise<{ result?: JobResult<unknown>, next?: Record<string, any> }>}
    */
   async #run(lock, plan, job) {
-    const began = perfHooks.performance.now();
+    const began = now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
-    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(perfHooks.performance.now() - began) };
+    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(now() - began) };
     const held = lock.remainingMs() > 0;
     if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;

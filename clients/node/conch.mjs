@@ -171,8 +171,6 @@ import * as net from 'node:net';
 import { isIPv4 } from 'node:net';
 import * as os from 'node:os';
 import { uptime, hostname, userInfo } from 'node:os';
-import * as perfHooks from 'node:perf_hooks';
-import { performance } from 'node:perf_hooks';
 import * as dns from 'node:dns';
 import * as timers from 'node:timers';
 import { compileFunction } from 'node:vm';
@@ -656,12 +654,12 @@ const wallClockNoiseMs = 2;
 
 /**
  * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
- * @param {() => number} monotonicNow
+ * @param {() => number} monotonicNow @param {() => number} wallNow
  */
-function readClocks(monotonicNow) {
+function readClocks(monotonicNow, wallNow) {
   const beforeMs = monotonicNow();
   const uptimeMs = uptime() * 1000;
-  const wallMs = Date.now();
+  const wallMs = wallNow();
   return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
 }
 
@@ -673,6 +671,7 @@ class SuspendAwareClock {
   /** By how much the suspensions may have been rounded up in total. */
   errorMs = 0;
   #monotonicNow;
+  #wallNow = Date.now; // so that a test that replaces Date later has no effect
   #last;
   #baseline; // the first reading after the last suspension
   #offsetMs;
@@ -681,7 +680,7 @@ class SuspendAwareClock {
   /** @param {() => number} monotonicNow */
   constructor(monotonicNow) {
     this.#monotonicNow = monotonicNow;
-    this.#last = readClocks(monotonicNow);
+    this.#last = readClocks(monotonicNow, this.#wallNow);
     this.#baseline = this.#last;
     this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
@@ -690,8 +689,8 @@ class SuspendAwareClock {
     const monotonicMs = this.#monotonicNow();
     // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
     const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(this.#wallNow() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow, this.#wallNow));
     return monotonicMs + this.#offsetMs;
   }
 
@@ -713,7 +712,9 @@ class SuspendAwareClock {
   }
 }
 
-const unfrozenNow = performance.now.bind(performance); // a test that freezes the clock later does not affect it
+// The fake timers of Sinon, Jest and Vitest replace performance.now and process.hrtime, but not process.uptime.
+const processUptime = process.uptime.bind(process);
+const unfrozenNow = () => processUptime() * 1000;
 const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
@@ -754,7 +755,6 @@ const engineText = `'use strict';
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
 const node_os = require('node:os');
-const node_perf_hooks = require('node:perf_hooks');
 const node_timers = require('node:timers');
 const node_net = require('node:net');
 const node_tls = require('node:tls');
@@ -778,12 +778,12 @@ const maxRetryPauseMs = 500;
 
 /**
  * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
- * @param {() => number} monotonicNow
+ * @param {() => number} monotonicNow @param {() => number} wallNow
  */
-function readClocks(monotonicNow) {
+function readClocks(monotonicNow, wallNow) {
   const beforeMs = monotonicNow();
   const uptimeMs = node_os.uptime() * 1000;
-  const wallMs = Date.now();
+  const wallMs = wallNow();
   return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
 }
 
@@ -795,6 +795,7 @@ class SuspendAwareClock {
   /** By how much the suspensions may have been rounded up in total. */
   errorMs = 0;
   #monotonicNow;
+  #wallNow = Date.now; // so that a test that replaces Date later has no effect
   #last;
   #baseline; // the first reading after the last suspension
   #offsetMs;
@@ -803,7 +804,7 @@ class SuspendAwareClock {
   /** @param {() => number} monotonicNow */
   constructor(monotonicNow) {
     this.#monotonicNow = monotonicNow;
-    this.#last = readClocks(monotonicNow);
+    this.#last = readClocks(monotonicNow, this.#wallNow);
     this.#baseline = this.#last;
     this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
@@ -812,8 +813,8 @@ class SuspendAwareClock {
     const monotonicMs = this.#monotonicNow();
     // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
     const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(this.#wallNow() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow, this.#wallNow));
     return monotonicMs + this.#offsetMs;
   }
 
@@ -835,7 +836,9 @@ class SuspendAwareClock {
   }
 }
 
-const unfrozenNow = node_perf_hooks.performance.now.bind(node_perf_hooks.performance); // a test that freezes the clock later does not affect it
+// The fake timers of Sinon, Jest and Vitest replace performance.now and process.hrtime, but not process.uptime.
+const processUptime = process.uptime.bind(process);
+const unfrozenNow = () => processUptime() * 1000;
 const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */
@@ -3441,7 +3444,7 @@ class Session extends Task {
     const { rejection } = this.engine.router;
     if (rejection) return \`the cluster rejects the \${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: \${rejection.message}\`;
     if (stalledMs < this.ttlMs / 3) return "the cluster was not reached in time";
-    return \`this process was paused for \${(stalledMs / 1000).toFixed(1)} s, and sent no keep-alive\`;
+    return \`\${this.engine.host.pauseCause} for \${(stalledMs / 1000).toFixed(1)} s, so it sent no keep-alive\`;
   }
 
   /** @param {Message} outcome Of the first write. @param {boolean} suggestsLoss The caller then needs the reason before the outcome. */
@@ -3616,12 +3619,15 @@ class Host {
   #engines = new Map(); // by their settings
   /** @type {Event[]} */
   #events = [];
+  /** @type {string | object} */
+  #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
 
-  /** @param {(events: Event[]) => void} post @param {Record<string, string>} labels Of the process. */
-  constructor(post, labels) {
+  /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
+  constructor(post, { labels, pauseCause }) {
     this.#post = post;
     this.labels = labels;
+    this.pauseCause = pauseCause;
   }
 
   /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
@@ -3650,8 +3656,9 @@ class Host {
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
   }
 
-  /** @param {string | object} settings As JSON, unless they contain functions. */
-  #engineFor(settings) {
+  /** Returns the engine for the current settings, which are JSON unless they contain functions. */
+  #currentEngine() {
+    const settings = this.#settings;
     const running = this.#engines.get(settings);
     if (running) return running;
     const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
@@ -3662,8 +3669,9 @@ class Host {
   /** @param {Command} command */
   #execute(command) {
     const { op, id } = command;
+    this.#settings = command.settings ?? this.#settings;
     if (op in taskTypes) {
-      const engine = this.#engineFor(command.settings);
+      const engine = this.#currentEngine();
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
@@ -3683,9 +3691,9 @@ class Host {
   }
 
   /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
-  #reconfigure({ client, settings }) {
+  #reconfigure({ client }) {
     for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
-      const [from, to] = [task.engine, this.#engineFor(settings)];
+      const [from, to] = [task.engine, this.#currentEngine()];
       if (from === to || !task.isRepeatable) continue;
       from.run(() => from.remove(task));
       to.run(() => {
@@ -3696,8 +3704,8 @@ class Host {
   }
 
   /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
-  #disconnect({ client, settings }) {
-    const engine = this.#engines.get(settings);
+  #disconnect({ client }) {
+    const engine = this.#engines.get(this.#settings);
     engine?.run(() => {
       for (const task of engine.dispatcher.tasks) {
         if (task.client === client && task instanceof Closing) task.fail();
@@ -3773,16 +3781,16 @@ function checkLabels(name, labels) {
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
-const engineModules = { crypto, dns, fs, net, os, path, perf_hooks: perfHooks, timers, tls, util };
+const engineModules = { crypto, dns, fs, net, os, path, timers, tls, util };
 
 /** Returns the program of the worker. It uses import, because only Node gives such a program require. */
 const workerProgram = () => `
   const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
   Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
-    const { port, labels } = modules.at(-1).workerData;
+    const { port, ...callers } = modules.at(-1).workerData;
     const engine = {};
     ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
-    const host = new engine.Host((events) => port.postMessage(events), labels);
+    const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
     port.postMessage([{ id: 0, type: "ready" }]);
   });`;
@@ -3804,6 +3812,8 @@ class EngineThread {
   #listeners = new Map();
   /** @type {object[]} */
   #commands = [];
+  /** @type {unknown} */
+  #settings; // the last ones that the engine was given
   /** @type {any[]} */
   #events = [];
   #nextEvent = 0; // a listener can call drain, so the position in the events is shared
@@ -3811,6 +3821,11 @@ class EngineThread {
   /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
   constructor(usesWorker) {
     this.#usesWorker = usesWorker;
+  }
+
+  /** Says why the engine may not have run. */
+  get pauseCause() {
+    return this.#usesWorker ? "this process was paused" : "this process was paused or its event loop was blocked";
   }
 
   /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
@@ -3828,9 +3843,15 @@ class EngineThread {
     if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
   }
 
-  /** Sends a command without events. It uses no timer, because a program's tests may have replaced them. @param {object} command */
+  /**
+   * Sends a command without events. It uses no timer, because a program's tests may have replaced them.
+   * @param {Record<string, unknown>} command
+   */
   post(command) {
     if (!this.#handle) return;
+    // Settings can contain a whole CA bundle, so they travel only when they differ from the last ones.
+    if (command.settings === this.#settings) command.settings = undefined;
+    else this.#settings = command.settings ?? this.#settings;
     this.#commands.push(command);
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
@@ -3868,8 +3889,9 @@ class EngineThread {
   #launchWorker() {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
-    const options = { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" }, transferList: [port2] };
-    const worker = new Worker(workerProgram(), { ...options, workerData: { port: port2, labels: processLabels() } });
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const workerData = { port: port2, labels: processLabels(), pauseCause: this.pauseCause };
+    const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
     worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
@@ -3883,7 +3905,8 @@ class EngineThread {
     /** @type {any} */
     const engine = {};
     compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
-    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), processLabels());
+    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
     this.#send = (batch) => host.receive(batch);
     this.#handle = timers.setInterval(() => {}, maxTimerMs);
   }
@@ -3897,6 +3920,7 @@ class EngineThread {
     this.#send = undefined;
     this.#handle = undefined;
     this.#commands = [];
+    this.#settings = undefined;
     this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
   }
 
@@ -4292,7 +4316,7 @@ class Hold {
     this.core.thread.drain();
     if (time >= Math.min(this.#deadline, this.#maxHoldDeadline)) {
       // In an outage, the engine has reported its doubt by now. It is silent only if it has not run.
-      const cause = this.#doubt || "this process was paused, and sent no keep-alive";
+      const cause = this.#doubt || `${this.core.thread.pauseCause}, so it sent no keep-alive`;
       if (this.#deadline < this.#maxHoldDeadline) this.end("SESSION_OVER", cause);
       else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     }
@@ -5169,9 +5193,9 @@ class JobCall {
    * @returns {Promise<{ result?: JobResult<unknown>, next?: Record<string, any> }>}
    */
   async #run(lock, plan, job) {
-    const began = performance.now();
+    const began = now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
-    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(performance.now() - began) };
+    const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(now() - began) };
     const held = lock.remainingMs() > 0;
     if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;

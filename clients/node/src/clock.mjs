@@ -1,7 +1,6 @@
 // The clock of all deadlines, and the lengths of pauses.
 
 import { uptime } from "node:os";
-import { performance } from "node:perf_hooks";
 
 export const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
 
@@ -14,12 +13,12 @@ const maxRetryPauseMs = 500;
 
 /**
  * Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between.
- * @param {() => number} monotonicNow
+ * @param {() => number} monotonicNow @param {() => number} wallNow
  */
-function readClocks(monotonicNow) {
+function readClocks(monotonicNow, wallNow) {
   const beforeMs = monotonicNow();
   const uptimeMs = uptime() * 1000;
-  const wallMs = Date.now();
+  const wallMs = wallNow();
   return { beforeMs, uptimeMs, wallMs, afterMs: monotonicNow() };
 }
 
@@ -31,6 +30,7 @@ export class SuspendAwareClock {
   /** By how much the suspensions may have been rounded up in total. */
   errorMs = 0;
   #monotonicNow;
+  #wallNow = Date.now; // so that a test that replaces Date later has no effect
   #last;
   #baseline; // the first reading after the last suspension
   #offsetMs;
@@ -39,7 +39,7 @@ export class SuspendAwareClock {
   /** @param {() => number} monotonicNow */
   constructor(monotonicNow) {
     this.#monotonicNow = monotonicNow;
-    this.#last = readClocks(monotonicNow);
+    this.#last = readClocks(monotonicNow, this.#wallNow);
     this.#baseline = this.#last;
     this.#offsetMs = this.#last.uptimeMs - this.#last.afterMs;
   }
@@ -48,8 +48,8 @@ export class SuspendAwareClock {
     const monotonicMs = this.#monotonicNow();
     // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
     const ageMs = monotonicMs - this.#last.afterMs;
-    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
-    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow));
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(this.#wallNow() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks(this.#monotonicNow, this.#wallNow));
     return monotonicMs + this.#offsetMs;
   }
 
@@ -71,7 +71,9 @@ export class SuspendAwareClock {
   }
 }
 
-const unfrozenNow = performance.now.bind(performance); // a test that freezes the clock later does not affect it
+// The fake timers of Sinon, Jest and Vitest replace performance.now and process.hrtime, but not process.uptime.
+const processUptime = process.uptime.bind(process);
+const unfrozenNow = () => processUptime() * 1000;
 const clock = process.platform === "linux" ? new SuspendAwareClock(unfrozenNow) : { now: unfrozenNow, errorMs: 0 };
 
 /** Returns milliseconds on a clock that goes on while the machine is suspended. */

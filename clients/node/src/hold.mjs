@@ -120,7 +120,7 @@ export class Hold {
     this.core.thread.drain();
     if (time >= Math.min(this.#deadline, this.#maxHoldDeadline)) {
       // In an outage, the engine has reported its doubt by now. It is silent only if it has not run.
-      const cause = this.#doubt || "this process was paused, and sent no keep-alive";
+      const cause = this.#doubt || `${this.core.thread.pauseCause}, so it sent no keep-alive`;
       if (this.#deadline < this.#maxHoldDeadline) this.end("SESSION_OVER", cause);
       else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     }

@@ -6,7 +6,6 @@ import * as fs from "node:fs";
 import * as net from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
-import * as perfHooks from "node:perf_hooks";
 import * as timers from "node:timers";
 import * as tls from "node:tls";
 import * as util from "node:util";
@@ -20,16 +19,16 @@ import { processLabels } from "./labels.mjs";
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
-const engineModules = { crypto, dns, fs, net, os, path, perf_hooks: perfHooks, timers, tls, util };
+const engineModules = { crypto, dns, fs, net, os, path, timers, tls, util };
 
 /** Returns the program of the worker. It uses import, because only Node gives such a program require. */
 const workerProgram = () => `
   const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
   Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
-    const { port, labels } = modules.at(-1).workerData;
+    const { port, ...callers } = modules.at(-1).workerData;
     const engine = {};
     ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
-    const host = new engine.Host((events) => port.postMessage(events), labels);
+    const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
     port.postMessage([{ id: 0, type: "ready" }]);
   });`;
@@ -51,6 +50,8 @@ export class EngineThread {
   #listeners = new Map();
   /** @type {object[]} */
   #commands = [];
+  /** @type {unknown} */
+  #settings; // the last ones that the engine was given
   /** @type {any[]} */
   #events = [];
   #nextEvent = 0; // a listener can call drain, so the position in the events is shared
@@ -58,6 +59,11 @@ export class EngineThread {
   /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
   constructor(usesWorker) {
     this.#usesWorker = usesWorker;
+  }
+
+  /** Says why the engine may not have run. */
+  get pauseCause() {
+    return this.#usesWorker ? "this process was paused" : "this process was paused or its event loop was blocked";
   }
 
   /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
@@ -75,9 +81,15 @@ export class EngineThread {
     if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
   }
 
-  /** Sends a command without events. It uses no timer, because a program's tests may have replaced them. @param {object} command */
+  /**
+   * Sends a command without events. It uses no timer, because a program's tests may have replaced them.
+   * @param {Record<string, unknown>} command
+   */
   post(command) {
     if (!this.#handle) return;
+    // Settings can contain a whole CA bundle, so they travel only when they differ from the last ones.
+    if (command.settings === this.#settings) command.settings = undefined;
+    else this.#settings = command.settings ?? this.#settings;
     this.#commands.push(command);
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
@@ -115,8 +127,9 @@ export class EngineThread {
   #launchWorker() {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
-    const options = { eval: true, execArgv: [], env: { ...process.env, NODE_OPTIONS: "" }, transferList: [port2] };
-    const worker = new Worker(workerProgram(), { ...options, workerData: { port: port2, labels: processLabels() } });
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const workerData = { port: port2, labels: processLabels(), pauseCause: this.pauseCause };
+    const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
     worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
@@ -130,7 +143,8 @@ export class EngineThread {
     /** @type {any} */
     const engine = {};
     compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
-    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), processLabels());
+    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
     this.#send = (batch) => host.receive(batch);
     this.#handle = timers.setInterval(() => {}, maxTimerMs);
   }
@@ -144,6 +158,7 @@ export class EngineThread {
     this.#send = undefined;
     this.#handle = undefined;
     this.#commands = [];
+    this.#settings = undefined;
     this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
   }
 

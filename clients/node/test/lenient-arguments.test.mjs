@@ -48,6 +48,12 @@ test("the access token may be a Buffer, and may be replaced in the options", asy
   assert.equal(sent("hello").at(-1).credential, "second");
 });
 
+test("clients with different settings take turns without mixing them up", async (t) => {
+  const node = await startFakeNode(t, { range: (_, { hello }) => ({ kvs: [{ value: hello.credential }] }) });
+  const tokens = ["first", "first", "second", "first", "second", "second"];
+  assert.deepEqual(await Promise.all(tokens.map((token) => new Client(node.endpoint, { token }).get("key"))), tokens);
+});
+
 test("an unknown option is an error in every call", async (t) => {
   const { endpoint } = await startFakeNode(t);
   const client = new Client(endpoint);

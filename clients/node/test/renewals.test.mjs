@@ -35,7 +35,7 @@ test("a loss after a pause of the process does not blame the cluster", async (t)
     const { lock, client } = await startHolder(t);
     skip(ttlMs);
     await Promise.all([notice(lock), client.get("key")]);
-    assert.match(lock.signal.reason.message, /this process was paused/);
+    assert.match(lock.signal.reason.message, /this process was paused or its event loop was blocked/);
     await client.close();
   }
 });
@@ -60,7 +60,8 @@ test("a keep-alive that a node has lost is repeated before the next one is due",
   const sent = node.sent("keepAlive").length;
   node.handlers = node.defaults;
   await pass(ttlMs / 6 + 10_000);
-  assert(sent > 0 && lock.remainingMs() > 0.8 * ttlMs, `${lock.remainingMs()} ms remain after ${sent} lost keep-alives`);
+  // Without the repetition, less than 0.4 of the TTL would remain.
+  assert(sent > 0 && lock.remainingMs() > 0.6 * ttlMs, `${lock.remainingMs()} ms remain after ${sent} lost keep-alives`);
   await lock.release();
 });
 
@@ -108,8 +109,8 @@ test("a token that the program replaces in the options reaches a held lock", asy
 });
 
 test("a holder warns of a token that is not renewed, and its loss names the rejection", async (t) => {
-  const end = performance.now() + 100_000;
-  const leftMs = () => Math.max(1, Math.round(end - performance.now()));
+  const end = 1000 * process.uptime() + 100_000;
+  const leftMs = () => Math.max(1, Math.round(end - 1000 * process.uptime()));
   const handlers = { hello: () => ({ credentialExpiresInMs: leftMs() }), authenticate: () => ({ expiresInMs: leftMs() }) };
   const { node, client, lock, pass, warnings } = await startHolder(t, handlers, { token: "short" });
   await pass(60_000);

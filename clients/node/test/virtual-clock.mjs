@@ -1,12 +1,11 @@
 // Lets a test move the client's clock forward. Import this file before the client, whose engine then runs in the test's thread.
 
 import { syncBuiltinESMExports } from "node:module";
-import { performance } from "node:perf_hooks";
 import workerThreads from "node:worker_threads";
 
 let skippedMs = 0;
-const realNow = performance.now.bind(performance);
-Object.defineProperty(performance, "now", { value: () => realNow() + skippedMs }); // Node.js 18 does not allow an assignment.
+const realUptime = process.uptime.bind(process);
+process.uptime = () => realUptime() + skippedMs / 1000;
 
 workerThreads.Worker = function forbidden() {
   throw new Error("workers are forbidden, as with --permission");

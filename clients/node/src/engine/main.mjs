@@ -26,12 +26,15 @@ export class Host {
   #engines = new Map(); // by their settings
   /** @type {Event[]} */
   #events = [];
+  /** @type {string | object} */
+  #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
 
-  /** @param {(events: Event[]) => void} post @param {Record<string, string>} labels Of the process. */
-  constructor(post, labels) {
+  /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
+  constructor(post, { labels, pauseCause }) {
     this.#post = post;
     this.labels = labels;
+    this.pauseCause = pauseCause;
   }
 
   /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
@@ -60,8 +63,9 @@ export class Host {
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
   }
 
-  /** @param {string | object} settings As JSON, unless they contain functions. */
-  #engineFor(settings) {
+  /** Returns the engine for the current settings, which are JSON unless they contain functions. */
+  #currentEngine() {
+    const settings = this.#settings;
     const running = this.#engines.get(settings);
     if (running) return running;
     const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
@@ -72,8 +76,9 @@ export class Host {
   /** @param {Command} command */
   #execute(command) {
     const { op, id } = command;
+    this.#settings = command.settings ?? this.#settings;
     if (op in taskTypes) {
-      const engine = this.#engineFor(command.settings);
+      const engine = this.#currentEngine();
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
@@ -93,9 +98,9 @@ export class Host {
   }
 
   /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
-  #reconfigure({ client, settings }) {
+  #reconfigure({ client }) {
     for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
-      const [from, to] = [task.engine, this.#engineFor(settings)];
+      const [from, to] = [task.engine, this.#currentEngine()];
       if (from === to || !task.isRepeatable) continue;
       from.run(() => from.remove(task));
       to.run(() => {
@@ -106,8 +111,8 @@ export class Host {
   }
 
   /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
-  #disconnect({ client, settings }) {
-    const engine = this.#engines.get(settings);
+  #disconnect({ client }) {
+    const engine = this.#engines.get(this.#settings);
     engine?.run(() => {
       for (const task of engine.dispatcher.tasks) {
         if (task.client === client && task instanceof Closing) task.fail();

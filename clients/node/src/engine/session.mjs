@@ -379,7 +379,7 @@ export class Session extends Task {
     const { rejection } = this.engine.router;
     if (rejection) return `the cluster rejects the ${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: ${rejection.message}`;
     if (stalledMs < this.ttlMs / 3) return "the cluster was not reached in time";
-    return `this process was paused for ${(stalledMs / 1000).toFixed(1)} s, and sent no keep-alive`;
+    return `${this.engine.host.pauseCause} for ${(stalledMs / 1000).toFixed(1)} s, so it sent no keep-alive`;
   }
 
   /** @param {Message} outcome Of the first write. @param {boolean} suggestsLoss The caller then needs the reason before the outcome. */
