@@ -24,12 +24,12 @@ const (
 	Drop            // data is discarded, but a close is forwarded
 	Stall           // data is discarded, and so is a close; a stalled connection never recovers
 	Block           // data waits for another mode, so the sender's buffers fill up
-	Throttle        // each direction carries throttledBytesPerSecond
+	Throttle        // each direction carries Config.BytesPerSecond
 	Disconnect      // connections are closed
 	BadGateway      // open connections are closed, and new connections get HTTP status 502
 )
 
-const throttledBytesPerSecond = 40 << 10
+const defaultBytesPerSecond = 40 << 10
 
 // badGatewayResponse has a JSON body, as the errors of API gateways do.
 const badGatewayResponse = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: 25\r\n\r\n" +
@@ -42,6 +42,8 @@ type Config struct {
 	ConnectDelay time.Duration               // the pause before a backend is dialed
 	IdleLimit    time.Duration               // if positive, a connection that was idle for longer stalls
 	NeverStall   string                      // if not empty, IdleLimit and StallConns spare a connection that carried this text
+
+	BytesPerSecond int // the rate of the mode Throttle; by default 40 KiB
 }
 
 // RoundRobin returns a [Config.Backend] that uses the backends in turn, without health checks.
@@ -55,6 +57,7 @@ type Proxy struct {
 	listener           net.Listener
 	running            sync.WaitGroup
 	accepted           atomic.Int64
+	forwardedBytes     atomic.Int64
 	responseDelayNanos atomic.Int64
 
 	mu          sync.Mutex
@@ -115,6 +118,9 @@ func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
 // Accepted returns the number of connections so far.
 func (p *Proxy) Accepted() int64 { return p.accepted.Load() }
+
+// ForwardedBytes returns the number of bytes that the proxy has forwarded so far, in both directions.
+func (p *Proxy) ForwardedBytes() int64 { return p.forwardedBytes.Load() }
 
 // SetResponseDelay delays the data from the backends.
 func (p *Proxy) SetResponseDelay(delay time.Duration) { p.responseDelayNanos.Store(int64(delay)) }
@@ -212,8 +218,9 @@ func (p *Proxy) forward(c *conn, from, to net.Conn, delayNanos *atomic.Int64) {
 		case Drop, Stall:
 			return
 		case Throttle:
-			time.Sleep(time.Duration(len(data)) * time.Second / throttledBytesPerSecond)
+			time.Sleep(time.Duration(len(data)) * time.Second / time.Duration(cmp.Or(p.cfg.BytesPerSecond, defaultBytesPerSecond)))
 		}
+		p.forwardedBytes.Add(int64(len(data)))
 		_, _ = to.Write(data) // The other direction notices a broken connection.
 	}
 	for buffer := make([]byte, 32<<10); ; {

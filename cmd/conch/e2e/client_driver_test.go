@@ -290,3 +290,33 @@ func (p *driverProcess) callWithinTimeout(claim string, q map[string]any, want s
 	}
 	return nil
 }
+
+// driverCall is a request to a driver, without its claim.
+type driverCall = map[string]any
+
+// call sends a request, and returns the response.
+func (p *driverProcess) call(t *testing.T, claim string, q driverCall) string {
+	t.Helper()
+	must(t, p.sendRequest(claim, q))
+	response, err := p.readResponse(claim)
+	must(t, err)
+	return response
+}
+
+// mustCall sends a request, and ends the test unless the wanted response arrives.
+func (p *driverProcess) mustCall(t *testing.T, claim string, q driverCall, want string) {
+	t.Helper()
+	if got := p.call(t, claim, q); got != want {
+		losses, _ := p.stderr.split()
+		t.Fatalf("the %s client's response to %q about %s is %q, want %q; its losses: %q", p.client, q["do"], claim, got, want, losses)
+	}
+}
+
+// mustKeep checks for the given time that the client holds a lock, and then has the cluster confirm the lock's token.
+func (p *driverProcess) mustKeep(t *testing.T, claim string, length time.Duration) {
+	t.Helper()
+	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(5 * clientPollInterval) {
+		p.mustCall(t, claim, driverCall{"do": "check"}, "held")
+	}
+	p.mustCall(t, claim, driverCall{"do": "put", "key": p.claims[claim].name, "value": "v"}, "done")
+}

@@ -3,22 +3,16 @@
 package e2e
 
 import (
-	"bytes"
-	"encoding/json"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
+	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
@@ -38,6 +32,8 @@ names = {"ttlMs": "ttl", "atLeastMs": "at_least"}
 options = {names.get(k, k): v / 1000 if k in names else v for k, v in json.loads(sys.argv[3]).items()}
 try: getattr(conch, sys.argv[1])(sys.argv[2], **options).acquire()
 except conch.ConchError as e: print(e)`},
+		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
+await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch((e) => console.log(e.message));`},
 	}
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -56,15 +52,14 @@ except conch.ConchError as e: print(e)`},
 			running.Go(func() {
 				t.Run(name, func(t *testing.T) {
 					requireCommand(t, program)
-					proxy := &claimLosingProxy{node: c.Endpoints()[0], losesCancel: row.cancelIsLost}
-					server := httptest.NewServer(proxy)
-					defer server.Close()
-					out := runClientProgram(t, server.Listener.Addr().String(),
-						append(program[:len(program):len(program)], row.call, name, row.options))
-					server.Close()
-					if proxy.claimWithOpen != row.withOpen {
+					requireStream(t, client)
+					relay, claimWithOpen := startStreamRelay(t, c.Endpoints()[0]), false
+					relay.setFault(failClaims(row.cancelIsLost, &claimWithOpen))
+					out := runClientProgram(t, relay.address, slices.Concat(program, []string{row.call, name, row.options}))
+					relay.setFault(relayFault{})
+					if claimWithOpen != row.withOpen {
 						t.Fatalf("the lock request was sent %s OpenSession, want %s; the client printed %q",
-							choose(proxy.claimWithOpen, "with", "after"), choose(row.withOpen, "with", "after"), out)
+							choose(claimWithOpen, "with", "after"), choose(row.withOpen, "with", "after"), out)
 					}
 					if !strings.Contains(out, "the response was lost") {
 						t.Fatalf("the client printed %q, want it to contain \"the response was lost\"", out)
@@ -87,91 +82,129 @@ except conch.ConchError as e: print(e)`},
 	}
 }
 
-// TestPythonAndNodeClientsRetryResizeOnlyAfterDefiniteRejection fails the first resize request. A client repeats it only after a definite
-// rejection, because a late copy could undo a later resize.
-func TestPythonAndNodeClientsRetryResizeOnlyAfterDefiniteRejection(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a cluster")
-	t.Parallel()
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startCluster(t).Endpoints()[0]})
-	programs := map[string][]string{
-		"python": {"python3", "-c", `import conch
-try: print(conch.resize("python", 4) or "done")
-except conch.ConchError as e: print(e.code)`},
-	}
-	respond := func(body string) func(http.ResponseWriter) {
-		return func(w http.ResponseWriter) { http.Error(w, body, http.StatusServiceUnavailable) }
-	}
-	for client, program := range programs {
-		for _, row := range []struct {
-			name     string
-			fail     func(http.ResponseWriter)
-			want     string
-			requests int32
-		}{
-			{"rejected", respond(`{"code":"NO_LEADER","message":"no leader","definite":true}`), "done", 2},
-			{"unknown", respond(`{"code":"UNKNOWN_OUTCOME","message":"lost","definite":false}`), "UNKNOWN_OUTCOME", 1},
-			{"proxy", respond("Service Unavailable"), "UNKNOWN_OUTCOME", 1},
-			{"closed", func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, "UNKNOWN_OUTCOME", 1},
-		} {
-			t.Run(client+"/"+row.name, func(t *testing.T) {
-				requireCommand(t, program)
-				var requests atomic.Int32
-				server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if path.Base(r.URL.Path) != "ResizeSemaphore" {
-						forward.ServeHTTP(w, r)
-					} else if n := requests.Add(1); n == 1 {
-						row.fail(w)
-					} else {
-						forward.ServeHTTP(w, r)
-					}
-				}))
-				defer server.Close()
-				got := strings.TrimSpace(runClientProgram(t, server.Listener.Addr().String(), program))
-				if got != row.want || requests.Load() != row.requests {
-					t.Errorf("resize ended with %s after %d requests, want %s after %d", got, requests.Load(), row.want, row.requests)
-				}
-			})
-		}
+// failClaims returns a fault that replaces the response to each claim with an error, and records whether a claim came with OpenSession.
+// If losesCancel is set, CancelClaim does not reach the node.
+func failClaims(losesCancel bool, claimWithOpen *bool) relayFault {
+	return relayFault{
+		request: func(_ *relayedStream, q *api.Request) bool { return !losesCancel || q.GetCancelClaim() == nil },
+		response: func(_ *relayedStream, q *api.Request, r *api.Response) bool {
+			withOpen := q.GetOpenSession().GetAcquire() != nil || q.GetOpenSession().GetCampaign() != nil
+			*claimWithOpen = *claimWithOpen || withOpen
+			if withOpen || q.GetAcquire() != nil || q.GetCampaign() != nil {
+				r.Result, r.Error = nil, &api.Error{Code: api.Code_INTERNAL, Message: "the response was lost"}
+			}
+			return true
+		},
 	}
 }
 
-func runClientProgram(t *testing.T, endpoint string, command []string) string {
+// TestPythonAndNodeClientsLeaveNoLockWhenInterruptedBeforeResponse sends SIGINT to a program whose lock the cluster has granted.
+// Closing the session without a cancellation would leave the lock delay behind.
+func TestPythonAndNodeClientsLeaveNoLockWhenInterruptedBeforeResponse(t *testing.T) {
+	tier.Require(t, tier.Release, "runs the clients in other languages")
+	testenv.RequireIdle(t, "the clients have default timeouts and TTLs")
+	c := startCluster(t)
+	operator := dialCluster(t, c)
+	programs := map[string][]string{
+		"python": {"python3", "-c", `import conch, signal
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try: conch.lock("python", lock_delay=600).acquire()
+except KeyboardInterrupt: print("interrupted")`},
+		"node": {"node", "--input-type=module", "-e", `import * as conch from "./node/conch.mjs";
+const stop = new AbortController();
+process.once("SIGINT", () => stop.abort());
+await conch.lock("node", { lockDelayMs: 600_000, signal: stop.signal }).catch((e) => e.name === "AbortError" && console.log("interrupted"));`},
+	}
+	runBehindStreamRelays(t, c.Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
+		isGranted := false
+		r.setFault(relayFault{response: func(_ *relayedStream, q *api.Request, _ *api.Response) bool {
+			hasClaim := q.GetOpenSession().GetAcquire() != nil
+			isGranted = isGranted || hasClaim
+			return !hasClaim
+		}})
+		var out strings.Builder
+		cmd := newClientProgram(t, r.address, programs[d.client])
+		cmd.Stdout, cmd.Stderr = &out, &out
+		must(t, cmd.Start())
+		r.waitFor(t, "the grant", func() bool { return isGranted })
+		must(t, cmd.Process.Signal(os.Interrupt))
+		if err := cmd.Wait(); err != nil || out.String() != "interrupted\n" {
+			t.Fatalf("the program printed %q and ended with error %v, want \"interrupted\" and no error", &out, err)
+		}
+		if _, err := cluster.MustOpenSession(t, operator).TryLock(t.Context(), d.client); err != nil {
+			t.Errorf("the next caller's TryLock returned error %v, want no error", err)
+		}
+	})
+}
+
+func TestClientsAcquireOnceIfConnectionBreaksBeforeGrantArrives(t *testing.T) {
+	tier.Require(t, tier.Release, "runs the clients in other languages")
+	testenv.RequireIdle(t, "only a lock with the default TTL travels with its session")
+	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
+		p, isBroken := r.connect(t, d), false
+		r.setFault(relayFault{response: func(s *relayedStream, _ *api.Request, response *api.Response) bool {
+			if !isBroken && (response.GetAcquire() != nil || response.GetOpenSession().GetAcquire() != nil) {
+				isBroken = true
+				s.close()
+			}
+			return true
+		}})
+		p.mustCall(t, "a", driverCall{"do": "lock", "name": d.client, "waitMs": 0}, "granted") // A second claim would find the lock held.
+		r.waitFor(t, "the broken connection", func() bool { return isBroken })
+		p.mustKeep(t, "a", 0)
+	})
+}
+
+// TestClientsRetryResizeOnlyAfterDefiniteRejection fails the first resize request. A client repeats it only after a definite rejection,
+// because a late copy could undo a later resize.
+func TestClientsRetryResizeOnlyAfterDefiniteRejection(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
+	t.Parallel()
+	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
+		p := r.connect(t, d, "CONCH_TIMEOUT="+testenv.Timeout.String())
+		for _, row := range []struct {
+			failure  *api.Error // nil closes the connection
+			want     string
+			requests int
+		}{
+			{&api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}, "done", 2},
+			{&api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: "lost"}, "ConchError UNKNOWN_OUTCOME", 1},
+			{nil, "ConchError UNKNOWN_OUTCOME", 1},
+		} {
+			requests := 0
+			r.setFault(relayFault{request: func(s *relayedStream, q *api.Request) bool {
+				if q.GetResizeSemaphore() == nil {
+					return true
+				}
+				requests++
+				if requests == 1 && row.failure == nil {
+					s.close()
+				} else if requests == 1 {
+					s.respond(&api.Response{Id: q.GetId(), Error: row.failure})
+				}
+				return requests > 1
+			}})
+			got := p.call(t, "resize", driverCall{"do": "resize", "name": d.client, "capacity": 4})
+			r.setFault(relayFault{})
+			if got != row.want || requests != row.requests {
+				t.Errorf("after {%v}, resize ended with %s after %d requests, want %s after %d",
+					row.failure, got, requests, row.want, row.requests)
+			}
+		}
+	})
+}
+
+func newClientProgram(t *testing.T, endpoint string, command []string) *exec.Cmd {
 	cmd := exec.CommandContext(timeoutContext(t, time.Minute), command[0], command[1:]...)
 	cmd.Dir = filepath.Join(repository, "clients")
 	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+endpoint, "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1")
-	out, err := cmd.CombinedOutput()
+	return cmd
+}
+
+func runClientProgram(t *testing.T, endpoint string, command []string) string {
+	out, err := newClientProgram(t, endpoint, command).CombinedOutput()
 	if err != nil {
 		t.Fatalf("the %s program failed: %v: %s", command[0], err, out)
 	}
 	return string(out)
-}
-
-// claimLosingProxy forwards requests to a node, but replaces the response to a claim with an error.
-type claimLosingProxy struct {
-	node        string
-	losesCancel bool // CancelClaim does not reach the node
-
-	mu            sync.Mutex
-	claimWithOpen bool
-}
-
-func (p *claimLosingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	var open struct{ Acquire, Campaign any }
-	_ = json.Unmarshal(body, &open) // A GET request has no body.
-	withOpen, method := open.Acquire != nil || open.Campaign != nil, path.Base(r.URL.Path)
-	p.mu.Lock()
-	p.claimWithOpen = p.claimWithOpen || withOpen
-	p.mu.Unlock()
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: p.node})
-	switch {
-	case withOpen || method == "Acquire" || method == "Campaign":
-		forward.ServeHTTP(httptest.NewRecorder(), r)
-		http.Error(w, `{"code":"INTERNAL","message":"the response was lost","definite":false}`, http.StatusInternalServerError)
-	case method == "CancelClaim" && p.losesCancel:
-		w.WriteHeader(http.StatusBadGateway)
-	default:
-		forward.ServeHTTP(w, r)
-	}
 }

@@ -8,45 +8,58 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// httpProxies are reverse proxies with their default settings, and with no more configuration than they require. nginx would
-// send the name of its upstream block as the host, which a node accepts only with --allow-host.
-var httpProxies = []struct {
+// httpProxy is a reverse proxy with its default settings, and with no more configuration than it requires.
+type httpProxy struct {
 	program string
 	flags   string // followed by the configuration file
 	config  string // a format string for the proxy's address and the lines of the nodes
 	node    string // a format string for the node's address
-}{
-	{
+}
+
+// newNginx returns nginx with the given location block.
+func newNginx(location string) httpProxy {
+	return httpProxy{
 		program: "nginx",
 		flags:   "-p . -e stderr -c",
 		config: `daemon off; master_process off; user root root; pid nginx.pid; events {}
 http {
   access_log off;
   client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
-  server { listen %s; location / {
-    proxy_pass http://conch; proxy_set_header Host $http_host;
-    proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
-  } }
+  server { listen %s; ` + location + ` }
   upstream conch { %s }
 }
 `,
 		node: "server %s;\n",
-	},
-	{
-		program: "haproxy",
-		flags:   "-db -f",
-		config: `defaults
+	}
+}
+
+// documentedNginx returns nginx with the location block of the clients' reference.
+func documentedNginx(t *testing.T) httpProxy {
+	page, err := os.ReadFile(filepath.Join(repository, "clients", "reference.md"))
+	must(t, err)
+	location := regexp.MustCompile(`(?ms)^location / \{$.*?^\}$`).Find(page)
+	if location == nil {
+		t.Fatal("clients/reference.md has no location block for nginx, want one")
+	}
+	return newNginx(string(location))
+}
+
+var haproxyInHTTPMode = httpProxy{
+	program: "haproxy",
+	flags:   "-db -f",
+	config: `defaults
   mode http
   timeout connect 5s
   timeout client 30s
@@ -54,8 +67,7 @@ http {
 listen conch
   bind %s
 %s`,
-		node: "  server %[1]s %[1]s\n",
-	},
+	node: "  server %[1]s %[1]s\n",
 }
 
 // TestClientsPassConformanceCasesBehindHTTPProxy runs the first cases of results with the Python and Node clients, which know only the
@@ -66,7 +78,7 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 	runBehindHTTPProxies(t, conformanceRun.checkResults)
 }
 
-// TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include the loss of nodes behind the proxy.
+// TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include a hung and a killed leader.
 func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
@@ -75,27 +87,58 @@ func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
 
 // runBehindHTTPProxies runs cases behind all proxies at the same time.
 func runBehindHTTPProxies(t *testing.T, check func(conformanceRun, *testing.T)) {
-	httpDrivers := slices.DeleteFunc(slices.Clone(drivers), func(d clientDriver) bool { return d.client == "go" || d.client == "java" })
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, proxy := range httpProxies {
-		start := func(t *testing.T, c *cluster.Cluster) string {
-			ports, err := cluster.FreePorts(1)
-			must(t, err)
-			address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""
-			for _, endpoint := range c.Endpoints() {
-				nodes += fmt.Sprintf(proxy.node, endpoint)
-			}
-			startHTTPProxy(t, address, fmt.Sprintf(proxy.config, address, nodes), proxy.program, strings.Fields(proxy.flags))
-			return address
-		}
+	for _, proxy := range []httpProxy{documentedNginx(t), haproxyInHTTPMode} {
 		running.Go(func() {
 			t.Run(proxy.program, func(t *testing.T) {
 				programs.Require(t, proxy.program)
-				check(conformanceRun{drivers: httpDrivers, startProxy: start}, t)
+				check(conformanceRun{drivers: pythonAndNodeDrivers(), startProxy: proxy.start}, t)
 			})
 		})
 	}
+}
+
+// TestClientsNameRemediesIfHTTPProxyCannotCarryStream checks the error behind a proxy that drops the upgrade to a WebSocket, and behind
+// a proxy whose nodes have no WebSocket.
+func TestClientsNameRemediesIfHTTPProxyCannotCarryStream(t *testing.T) {
+	tier.Require(t, tier.Release, "needs nginx, and waits for calls to time out")
+	programs.Require(t, "nginx")
+	testenv.RequireIdle(t, "the clients have the default timeout")
+	older, err := cluster.New(cluster.Config{Binary: released.Version("1.6.0").NeedProgram(t), Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closeAtCleanup(t, older)
+	startAll(t, older)
+	clients := filepath.Join(repository, "clients")
+	available := availableDrivers(t, pythonAndNodeDrivers(), clients)
+	for name, address := range map[string]string{
+		"default site": newNginx("location / { proxy_pass http://conch; }").start(t, startCluster(t)),
+		"older nodes":  documentedNginx(t).start(t, older),
+	} {
+		for _, d := range available {
+			t.Run(name+"/"+d.client, func(t *testing.T) {
+				requireStream(t, d.client)
+				p := startDriverProcess(t, []string{address}, clients, d.client, d.command, d.env)
+				p.mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "ConchError UNAVAILABLE")
+				message := p.call(t, "a", driverCall{"do": "rejection"})
+				if !strings.Contains(message, "WebSocket") || !strings.Contains(message, "1.7") {
+					t.Errorf("the error is %q, want it to name WebSockets and version 1.7", message)
+				}
+			})
+		}
+	}
+}
+
+// start starts the proxy in front of the nodes, and returns its address.
+func (p httpProxy) start(t *testing.T, c *cluster.Cluster) string {
+	ports, err := cluster.FreePorts(1)
+	must(t, err)
+	address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""
+	for _, endpoint := range c.Endpoints() {
+		nodes += fmt.Sprintf(p.node, endpoint)
+	}
+	startHTTPProxy(t, address, fmt.Sprintf(p.config, address, nodes), p.program, strings.Fields(p.flags))
+	return address
 }
 
 // startHTTPProxy runs a proxy until the end of the test, and waits until it listens.

@@ -3,208 +3,150 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"path"
+	"errors"
+	"fmt"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
+	"time"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// requestLog is an HTTP proxy in front of a node. It records the RPCs of a client, and injects faults.
-//
-// A script calls GET /step/FAULT to select the fault for its next step. The response lists the RPCs of the previous step, with
-// the word "connect" before each RPC of the first step that needed a new connection.
-type requestLog struct {
-	node http.Handler
-
-	mu          sync.Mutex
-	fault       string
-	stepEnded   chan struct{}
-	entries     []string
-	connections map[string]bool // by remote address
-	probed      bool            // a periodic check may have occupied the idle connection, so further connections do not count
+// loseRequests returns a fault that drops the requests of one operation.
+func loseRequests(operation string) relayFault {
+	return relayFault{request: func(_ *relayedStream, q *api.Request) bool { return operationOf(q) != operation }}
 }
 
-var createdField = regexp.MustCompile(`"createdUnixMs": ?\d+`)
-
-func (l *requestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if fault, ok := strings.CutPrefix(r.URL.Path, "/step/"); ok {
-		_, _ = io.WriteString(w, l.startStep(fault)) // The script fails if it gets no response.
-		return
-	}
-	if r.Method == http.MethodGet {
-		l.node.ServeHTTP(w, r)
-		return
-	}
-	body, _ := io.ReadAll(r.Body) // The node rejects an incomplete body.
-	method := path.Base(r.URL.Path)
-	fault, stepEnded := l.recordRPC(method, r.RemoteAddr)
-	if fault == "wrong-clock" {
-		body = createdField.ReplaceAll(body, []byte(`"createdUnixMs":1`))
-	}
-	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-	switch {
-	case fault == "old-node" && createdField.Match(body):
-		http.Error(w, `{"code":"INVALID_ARGUMENT","message":"the body of the request: unknown field \"createdUnixMs\""}`,
-			http.StatusBadRequest)
-	case fault == "slow-close" && method == "CloseSession":
-		<-stepEnded
-		l.node.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
-	case fault == "lost-response" && method == "OpenSession":
-		l.node.ServeHTTP(httptest.NewRecorder(), r)
-		http.Error(w, "the node is gone", http.StatusBadGateway)
-	case fault == "no-response" && method == "OpenSession":
-		l.node.ServeHTTP(httptest.NewRecorder(), r)
-		<-r.Context().Done()
-	default:
-		l.node.ServeHTTP(w, r)
-	}
-}
-
-// startStep ends the current step, and returns its RPCs.
-func (l *requestLog) startStep(fault string) string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	entries := strings.Join(l.entries, " ")
-	close(l.stepEnded)
-	l.fault, l.stepEnded, l.entries = fault, make(chan struct{}), nil
-	return entries
-}
-
-// recordRPC adds an RPC to the current step, and returns the fault for the RPC.
-func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <-chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if method == "KeepAlive" || method == "ShowSession" {
-		l.probed = true
-		return "", nil
-	}
-	if !l.connections[remote] && !l.probed && l.fault == "connections" {
-		l.entries = append(l.entries, "connect")
-	}
-	l.connections[remote] = true
-	fault = l.fault
-	if fault == "lost-response" && method == "OpenSession" { // A late request of the previous step must not use up the fault.
-		l.fault = ""
-	}
-	if fault != "slow-close" || method != "CloseSession" { // A background request would arrive in any step.
-		l.entries = append(l.entries, method)
-	}
-	return fault, l.stepEnded
-}
-
-// TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests and connections that the callers of the Python and Node
-// clients wait for.
+// TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests that the callers wait for. The drivers of Go and Java
+// open and close a session in calls of their own.
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
 	testenv.RequireIdle(t, "only a lock with the default TTL takes one request")
-	c := startThreeNodes(t)
-	leader, err := c.Leader(t.Context())
-	must(t, err)
-	for client, command := range map[string][]string{
-		"python": {"python3", "-B", "-c", pythonPrelude + pythonRoundTrips},
-	} {
-		t.Run(client, func(t *testing.T) {
-			node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: leader.Endpoint})
-			node.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
-			log := &requestLog{node: node, fault: "connections", stepEnded: make(chan struct{}), connections: map[string]bool{}}
-			proxy := httptest.NewServer(log)
-			defer proxy.Close()
-			defer log.startStep("")
-			mustRunProgram(t, filepath.Join(repository, "clients", client),
-				append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
-		})
-	}
+	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
+		p, name, release := r.connect(t, d), d.client, driverCall{"do": "release"}
+		step := func(claim string, q driverCall, response, want string, ignored ...string) {
+			t.Helper()
+			p.mustCall(t, claim, q, response)
+			if got := r.takeRequests(ignored...); got != want {
+				t.Errorf("%v took the requests %q, want %q", q, got, want)
+			}
+		}
+		for _, q := range []driverCall{
+			{"do": "lock", "name": name},
+			{"do": "lock", "name": name, "and": []string{name + "/b"}, "atMostMs": 600_000, "lockDelayMs": 0},
+			{"do": "elect", "name": name + "/election", "value": "value"},
+		} {
+			step("a", q, "granted", "open_session")
+			step("a", release, "released", "close_session")
+		}
+
+		// A release waits until temporary keys are deleted.
+		step("a", driverCall{"do": "lock", "name": name, "lockDelayMs": 600_000}, "granted", "open_session")
+		step("a", driverCall{"do": "put", "key": name, "value": "v", "temporary": true}, "done", "txn")
+		step("a", release, "released", "release close_session")
+		step("key", driverCall{"do": "get", "key": name}, "none", "range")
+
+		// After a Release or a rejection, the caller does not wait for the end of the empty session.
+		r.setFault(loseRequests("close_session"))
+		step("a", driverCall{"do": "lock", "name": name, "lockDelayMs": 600_000}, "granted", "open_session")
+		must(t, p.callWithinTimeout("b", driverCall{"do": "lock", "name": name, "waitMs": 0}, "NotGranted HELD"))
+		step("a", release, "released", "open_session release", "close_session")
+		step("a", driverCall{"do": "elect", "name": name + "/election"}, "granted", "open_session", "close_session")
+		step("a", driverCall{"do": "setValue", "value": "value"}, "done", "proclaim", "close_session")
+		step("a", release, "released", "resign", "close_session")
+
+		// If the node rejects the client's clock, the client stops sending the claim with the session.
+		r.setFault(relayFault{request: func(_ *relayedStream, q *api.Request) bool {
+			if open := q.GetOpenSession(); open.GetCreatedUnixMs() != 0 {
+				open.CreatedUnixMs = 1
+			}
+			return true
+		}})
+		step("a", driverCall{"do": "lock", "name": name + "/1"}, "granted", "open_session open_session acquire",
+			"close_session", "attach_session")
+		step("b", driverCall{"do": "lock", "name": name + "/2"}, "granted", "open_session acquire", "close_session")
+	})
 }
 
-const pythonRoundTrips = `
-import http.client, signal
+func TestPythonAndNodeClientsSendFirstLockBehindHello(t *testing.T) {
+	tier.Require(t, tier.CI, "runs the clients in other languages")
+	t.Parallel()
+	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
+		hasClaim := false
+		r.setFault(relayFault{request: func(_ *relayedStream, q *api.Request) bool {
+			hasClaim = hasClaim || q.GetOpenSession().GetAcquire() != nil
+			return false
+		}})
+		p := startDriverProcess(t, []string{r.address}, filepath.Join(repository, "clients"), d.client, d.command, d.env)
+		must(t, p.sendRequest("a", driverCall{"do": "lock", "name": "first"}))
+		r.waitFor(t, "the claim to arrive without a response to the hello", func() bool { return hasClaim })
+	})
+}
 
-def new_client():
-    client = conch.Client(os.environ["PROXY"])
-    client._transport.timeout = lambda tries=0: 60  # a busy machine must not cause a second attempt
-    return client
+// TestIdleClientsSendOnlyKeepAlivesAndProbes lets holders, waiters, semaphores and watches idle for two keep-alive intervals, while the
+// queue of the semaphore changes.
+func TestIdleClientsSendOnlyKeepAlivesAndProbes(t *testing.T) {
+	tier.Require(t, tier.Release, "waits for keep-alives")
+	testenv.RequireIdle(t, "the sessions have the default TTL")
+	const count = 20
+	c := startCluster(t)
+	suite := &clientSuite{operator: dialCluster(t, c)}
+	runBehindStreamRelays(t, c.Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
+		t.Parallel()
+		p := r.connect(t, d)
+		claims := []driverCall{
+			{"do": "lock", "name": d.client + "/lock"},
+			{"do": "lock", "name": d.client + "/semaphore", "permits": 1, "capacity": 1},
+			{"do": "elect", "name": d.client + "/election", "value": "leader"},
+		}
+		for _, q := range claims {
+			p.mustCall(t, fmt.Sprint(q["name"]), q, "granted")
+			for i := range count {
+				must(t, p.sendRequest(fmt.Sprint(q["name"], i), q))
+			}
+			waitFor(t, "the waiters", func() bool {
+				waiters, _ := suite.countWaiters(t.Context(), q["do"].(string), q["name"].(string))
+				return waiters == count
+			})
+		}
+		p.mustCall(t, d.client+"/lock", driverCall{"do": "put", "key": d.client, "value": "leader"}, "done")
+		for claim, q := range map[string]driverCall{
+			"key": {"do": "watch", "key": d.client}, "leader": {"do": "observe", "name": d.client + "/election"},
+		} {
+			p.mustCall(t, claim, q, "started")
+			waitFor(t, "the watch's value", func() bool { return p.call(t, claim, driverCall{"do": "seen"}) == "connected leader" })
+		}
 
-def step(want, fault=""):
-    proxy = http.client.HTTPConnection(os.environ["PROXY"])
-    proxy.request("GET", "/step/" + fault)
-    got = proxy.getresponse().read().decode()
-    assert want is None or got == want, got
-
-def session_count():
-    return len([s for s in conch.Client()._transport.attempt("ListSessions", {}, 60).get("sessions", []) if s["labels"].get("pid") == str(os.getpid())])
-
-# A lock or an election takes one request, and so does its release. All use one connection.
-conch._PROBE, conch._LEAST, conch._POLL_DELAY, conch._FIRST, client = 600, 600, 600, 600, new_client()
-for claim in client.lock("python"), client.lock("python", and_=["python/b"], at_most=600, lock_delay=0), client.elect("python", "value"):
-    with claim:
-        pass
-step("connect" + " OpenSession CloseSession" * 3, "slow-close")
-
-# After a Release or a rejection, the caller does not wait for the end of the empty session.
-with client.lock("python", lock_delay=600, labels={"job": "import"}) as lock:
-    try:
-        with client.lock("python", wait=0):
-            raise AssertionError("granted twice")
-    except conch.NotGranted as e:
-        rejected = e
-    separate = conch.Client()
-    separate._runtimes.current.separate_until = float("inf")
-    try:
-        with separate.lock("python", wait=0):
-            raise AssertionError("granted twice")
-    except conch.NotGranted as e:
-        assert (e.message, {**e.details, "since": 0, "revision": 0}) == (rejected.message, {**rejected.details, "since": 0, "revision": 0}), (e.details, rejected.details)
-        assert e.details["since"].rstrip("Z0.") == rejected.details["since"].rstrip("Z0.")  # the node omits trailing zeros
-with client.elect("python") as leader:
-    leader.set_value("value")
-step("OpenSession OpenSession Release OpenSession Proclaim Resign")
-asyncio.run(until(lambda: not session_count()))
-
-# A release does wait until temporary keys are deleted.
-with client.lock("python", lock_delay=600) as lock:
-    lock.put("python", "temporary", temporary=True)
-    closing = set(conch._workers().closing_sessions())
-assert set(conch._workers().closing_sessions()) <= closing and conch.get("python") is None
-
-# A lost response causes no second claim.
-step(None, "lost-response")
-with client.lock("python", wait=0):
-    pass
-step("OpenSession OpenSession CloseSession")
-
-# If a node rejects the combined request, the client stops sending it.
-for fault in "old-node", "wrong-clock":
-    client = new_client()
-    step(None, fault)
-    for _ in range(2):
-        with client.lock("python"):
-            pass
-    step("OpenSession" + " OpenSession Acquire CloseSession" * 2)
-
-# Ctrl-C before the response leaves no lock and no lock delay behind.
-def interrupt():
-    asyncio.run(until(lambda: shown("python").get("holders")))
-    step("OpenSession")
-    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
-
-signal.signal(signal.SIGINT, signal.default_int_handler)
-step(None, "no-response")
-threading.Thread(target=interrupt).start()
-try:
-    new_client().lock("python", lock_delay=600).acquire()
-except KeyboardInterrupt:
-    step("OpenSession CancelClaim CloseSession")
-assert free("python")
-`
+		first, err := suite.holderSession(t.Context(), d.client+"/lock")
+		must(t, err)
+		renewals, connections := 0, 0
+		r.setFault(relayFault{request: func(_ *relayedStream, q *api.Request) bool {
+			if slices.ContainsFunc(q.GetKeepAlive().GetSessions(), func(k *api.KeepAlive) bool { return k.GetSession() == uint64(first) }) {
+				renewals++
+			}
+			return true
+		}})
+		r.waitFor(t, "a keep-alive", func() bool { return renewals >= 1 })
+		r.takeRequests()
+		r.locked(func() { connections = len(r.streams) })
+		passerby := cluster.MustOpenSession(t, suite.operator)
+		_, err = passerby.Lock(t.Context(), d.client+"/semaphore", sdk.Permits(1, 1), sdk.WithWait(100*time.Millisecond))
+		if !errors.Is(err, sdk.ErrWaitTimedOut) {
+			t.Errorf("another waiter for the semaphore got the error %v, want a timeout", err)
+		}
+		r.waitFor(t, "two more keep-alives", func() bool { return renewals >= 3 })
+		if requests := r.takeRequests(); requests != "" {
+			t.Errorf("the idle client sent the requests %q, want only %s", requests, strings.Join(routineOperations, ", "))
+		}
+		r.locked(func() { connections = len(r.streams) - connections })
+		if connections > 1 {
+			t.Errorf("the idle client opened %d connections, want at most one standby", connections)
+		}
+	})
+}

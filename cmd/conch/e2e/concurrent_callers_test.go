@@ -21,18 +21,8 @@ def cli(*args):
     return subprocess.run([os.environ["CONCH"], *map(str, args)], check=True, capture_output=True).stdout
 
 def shown(name):
-    try:
-        return conch.Client()._transport.attempt("ShowLock", {"name": name}, 60)["lock"]
-    except conch.ConchError as e:
-        assert e.code == "LOCK_NOT_FOUND", e
-        return {}
-
-def free(name):
-    other = conch.lock(name)
-    try:
-        return other.acquire(blocking=False)
-    finally:
-        other.release()
+    reply = subprocess.run([os.environ["CONCH"], "locks", "show", name, "-o", "json"], capture_output=True)
+    return json.loads(reply.stdout) if reply.returncode == 0 else {}
 
 def raises(code, call):
     try:
@@ -119,7 +109,7 @@ async def main(tasks):
         async with client.lock(name, ttl=60) as lock:
             lock.check()
 
-    # All hold a lock at the same time. The last holder has no long poll, and hears of a break all the same.
+    # All hold a lock at the same time. The last holder hears of a break.
     held = [client.lock(f"python/{i}", ttl=60) for i in range(tasks)]
     assert all(await asyncio.gather(*(lock.acquire() for lock in held)))
     last = max(held, key=lambda lock: lock.token)
@@ -130,7 +120,7 @@ async def main(tasks):
 
     # Waiters for many locks, and many waiters for one lock, do not keep a free lock from its caller.
     waiters = asyncio.gather(*(use(lock.name) for lock in held[:300]), *(use(held[0].name) for _ in range(tasks // 4)))
-    await until(lambda: shown(held[299].name).get("waiterCount"))
+    await until(lambda: shown(held[299].name).get("waiter_count"))
     await use("python/free")
     await asyncio.gather(waiters, *(lock.release() for lock in held))
 
