@@ -33,8 +33,10 @@ var clientFaults = []clientFault{
 	{"standby after close", true, false, keepsLockWithOnlyStandby((*faultproxy.Proxy).CloseConns)},
 	{"standby after stall", true, false, keepsLockWithOnlyStandby((*faultproxy.Proxy).StallConns)},
 	{"slow node", false, false, leavesSlowNode},
+	{"all nodes slow", false, false, keepsLockWhileAllNodesAreSlow},
 	{"responses after deadline", false, false, staysLostAfterLateResponses},
 	{"grant in outage", false, false, leavesNoLockAfterOutage},
+	{"release in outage", false, false, completesReleaseAfterOutage},
 	{"large value on slow link", true, false, sendsLargeValueOnce},
 }
 
@@ -138,7 +140,7 @@ func keepsLockBehindBadPicks(mode faultproxy.Mode) func(*testing.T, *faultedClie
 	return func(t *testing.T, f *faultedClient) {
 		f.hold(t, sdk.DefaultTTL)
 		f.bad.SetMode(mode)
-		f.badPicks.Store(6)
+		f.badPicks.Store(10)
 		if mode == faultproxy.Stall {
 			f.proxies[0].StallConns()
 		} else {
@@ -171,6 +173,13 @@ func leavesSlowNode(t *testing.T, f *faultedClient) {
 	if took := time.Since(began); took >= delay {
 		t.Errorf("the next lock took %v, want less than the slow node's delay of %v", took, delay)
 	}
+}
+
+// keepsLockWhileAllNodesAreSlow delays all responses until they are overdue. A late response must count.
+func keepsLockWhileAllNodesAreSlow(t *testing.T, f *faultedClient) {
+	f.hold(t, sdk.DefaultTTL)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetResponseDelay(2 * time.Second) })
+	f.mustKeep(t, "held", 3*sdk.DefaultTTL/2)
 }
 
 // staysLostAfterLateResponses delays all responses by more than the TTL. The keep-alives still reach the cluster.
@@ -209,6 +218,18 @@ func leavesNoLockAfterOutage(t *testing.T, f *faultedClient) {
 	}
 	if _, err := session.Lock(t.Context(), f.name, sdk.WithWait(2*sdk.DefaultTTL)); err != nil {
 		t.Errorf("after the waiter got %q, the next caller got the error %v, want the lock", response, err)
+	}
+}
+
+// completesReleaseAfterOutage releases a lock with a long TTL during an outage that is shorter than a call's timeout.
+func completesReleaseAfterOutage(t *testing.T, f *faultedClient) {
+	f.hold(t, untimedTTL)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Disconnect) })
+	must(t, f.sendRequest("held", driverCall{"do": "release"}))
+	<-time.After(defaultCallTimeout / 2)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Forward) })
+	if _, err := cluster.MustOpenSession(t, f.operator).Lock(t.Context(), f.name, sdk.WithWait(sdk.DefaultTTL)); err != nil {
+		t.Errorf("the next caller got the error %v, want the lock", err)
 	}
 }
 

@@ -129,6 +129,22 @@ func TestClientsNameRemediesIfHTTPProxyCannotCarryStream(t *testing.T) {
 	}
 }
 
+// TestClientsReachNodesThroughProxyThatRoutesByHostName gives the clients a name, which the proxy requires and the nodes do not allow.
+func TestClientsReachNodesThroughProxyThatRoutesByHostName(t *testing.T) {
+	tier.Require(t, tier.Release, "needs HAProxy")
+	programs.Require(t, "haproxy")
+	t.Parallel()
+	proxy := haproxyInHTTPMode
+	proxy.config += "  http-request deny unless { hdr_beg(host) localhost: }\n  http-request set-header Host conch.example.com\n"
+	address := strings.Replace(proxy.start(t, startCluster(t)), "127.0.0.1", "localhost", 1)
+	for _, d := range availableDrivers(t, pythonAndNodeDrivers(), filepath.Join(repository, "clients")) {
+		t.Run(d.client, func(t *testing.T) {
+			requireStream(t, d.client)
+			startIdleDriver(t, d, address).mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "granted")
+		})
+	}
+}
+
 // start starts the proxy in front of the nodes, and returns its address.
 func (p httpProxy) start(t *testing.T, c *cluster.Cluster) string {
 	ports, err := cluster.FreePorts(1)
