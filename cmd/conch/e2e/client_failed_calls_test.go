@@ -52,7 +52,6 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 			running.Go(func() {
 				t.Run(name, func(t *testing.T) {
 					requireCommand(t, program)
-					requireStream(t, client)
 					relay, claimWithOpen := startStreamRelay(t, c.Endpoints()[0]), false
 					relay.setFault(failClaims(row.cancelIsLost, &claimWithOpen))
 					out := runClientProgram(t, relay.address, slices.Concat(program, []string{row.call, name, row.options}))

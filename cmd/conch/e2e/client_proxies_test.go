@@ -117,7 +117,6 @@ func TestClientsNameRemediesIfHTTPProxyCannotCarryStream(t *testing.T) {
 	} {
 		for _, d := range available {
 			t.Run(name+"/"+d.client, func(t *testing.T) {
-				requireStream(t, d.client)
 				p := startDriverProcess(t, []string{address}, clients, d.client, d.command, d.env)
 				p.mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "ConchError UNAVAILABLE")
 				message := p.call(t, "a", driverCall{"do": "rejection"})
@@ -139,7 +138,6 @@ func TestClientsReachNodesThroughProxyThatRoutesByHostName(t *testing.T) {
 	address := strings.Replace(proxy.start(t, startCluster(t)), "127.0.0.1", "localhost", 1)
 	for _, d := range availableDrivers(t, pythonAndNodeDrivers(), filepath.Join(repository, "clients")) {
 		t.Run(d.client, func(t *testing.T) {
-			requireStream(t, d.client)
 			startIdleDriver(t, d, address).mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "granted")
 		})
 	}

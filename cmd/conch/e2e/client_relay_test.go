@@ -5,7 +5,6 @@ package e2e
 import (
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,7 +19,7 @@ import (
 )
 
 // streamRelay stands between one client and a node without TLS. It decodes the streams, records the requests, and injects faults.
-// It hides the leader's address, so that the client stays with the relay.
+// Each stream seems to reach a leader of its own, so that the client stays with the relay, and keeps its standby.
 type streamRelay struct {
 	address string
 
@@ -163,8 +162,9 @@ func (r *streamRelay) forwardResponses(s *relayedStream) {
 		}
 		r.locked(func() {
 			for _, response := range frames.Responses {
-				if leader := response.GetHello().GetLeader(); leader != nil {
-					leader.Endpoint = r.address
+				if hello := response.GetHello(); hello != nil {
+					hello.Node = s.client.RemoteAddr().String()
+					hello.Leader = &api.LeaderHint{Node: hello.GetNode(), Endpoint: r.address}
 				}
 				var q *api.Request
 				if response.GetId() != 0 {
@@ -203,7 +203,6 @@ func pythonAndNodeDrivers() []clientDriver {
 func runBehindStreamRelays(t *testing.T, node string, candidates []clientDriver, test func(*testing.T, *streamRelay, clientDriver)) {
 	for _, d := range availableDrivers(t, candidates, filepath.Join(repository, "clients")) {
 		t.Run(d.client, func(t *testing.T) {
-			requireStream(t, d.client)
 			test(t, startStreamRelay(t, node), d)
 		})
 	}
@@ -214,12 +213,4 @@ func (r *streamRelay) connect(t *testing.T, d clientDriver, env ...string) *driv
 	p := startConnectedDrivers(t, []clientDriver{d}, filepath.Join(repository, "clients"), []string{r.address}, env)[0]
 	r.takeRequests()
 	return p
-}
-
-// requireStream skips a client that still has its HTTP transport.
-func requireStream(t *testing.T, client string) {
-	transport := map[string]string{"python": "python/src/conch/_transport.py", "node": "node/src/transport.mjs"}[client]
-	if _, err := os.Stat(filepath.Join(repository, "clients", transport)); transport != "" && err == nil {
-		t.Skip("the client uses HTTP")
-	}
 }

@@ -108,8 +108,8 @@ func sparesOverloadedNode(t *testing.T, r *streamRelay, d clientDriver) {
 	}})
 	p.mustKeep(t, "held", sdk.DefaultTTL)
 	r.locked(func() {
-		if len(r.streams) > 2 {
-			t.Errorf("the client opened %d connections to an overloaded node, want at most one and a standby", len(r.streams))
+		if len(r.streams) > 3 { // A standby whose probe is rejected may be replaced.
+			t.Errorf("the client opened %d connections to an overloaded node, want at most one and two standbys", len(r.streams))
 		}
 	})
 }

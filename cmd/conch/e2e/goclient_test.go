@@ -360,7 +360,7 @@ func printResponse(claim, answer string, err error) {
 		{sdk.ErrHeld, "NotGranted HELD"}, {sdk.ErrWaitTimedOut, "NotGranted WAIT_TIMED_OUT"},
 		{sdk.ErrInvalid, "ConchError INVALID_ARGUMENT"},
 		{sdk.ErrHoldExpired, "Lost CLAIM_EXPIRED"}, {sdk.ErrTransferred, "Lost CLAIM_TRANSFERRED"},
-		{sdk.ErrNotFound, "ConchError NOT_FOUND"},
+		{sdk.ErrNotFound, "ConchError NOT_FOUND"}, {sdk.ErrUnknownOutcome, "ConchError UNKNOWN_OUTCOME"},
 		{sdk.ErrCapacityMismatch, "ConchError CAPACITY_MISMATCH"}, {sdk.ErrAgingMismatch, "ConchError AGING_MISMATCH"},
 		{err, fmt.Sprint(err)},
 	} {

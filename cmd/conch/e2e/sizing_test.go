@@ -42,7 +42,7 @@ func TestPromisedPythonLocksFitIntoMemoryOfSmallNodes(t *testing.T) {
 		if status.Locks != promisedPythonLocks {
 			t.Errorf("the cluster has %d locks, want %d", status.Locks, promisedPythonLocks)
 		}
-		runPython(t, f.cluster, `assert free("one more")`)
+		runPython(t, f.cluster, `with conch.lock("one more", wait=0): pass`)
 	}
 	f.measurePeaks([]memoryStep{{"acquire", acquire}, {"check", checkLocks}, {"restart", f.restart}, {"check again", checkLocks}})
 }
