@@ -92,7 +92,7 @@ page-types: npm-tools ## check the types of the web UI and the Node client, and 
 java-smoke: ## build and lint the Java client, and run only its tests without timers
 java-client: ## build, lint and test the Java client; needs JDK 17 and Maven
 java-all: ## the same with its adapters
-java-smoke: MAVEN_SELECTION := -pl client -Dtest=CodecTest,ConfigTest,DrpcTest
+java-smoke: MAVEN_SELECTION := -pl client -Dtest=ClusterUrlTest,CodecTest,ConfigTest,DrpcTest
 java-client: MAVEN_SELECTION := -pl client
 java-smoke java-client java-all: build
 	@command -v mvn >/dev/null || { echo "mvn is missing: install a JDK and Maven"; exit 1; }

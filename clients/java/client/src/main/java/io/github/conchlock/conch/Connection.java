@@ -14,6 +14,7 @@ import java.lang.System.Logger.Level;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketException;
+import java.security.cert.CertificateException;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
@@ -111,7 +112,7 @@ final class Connection {
     socket.setTcpNoDelay(true);
     socket.setSoTimeout(TIMEOUT_MILLIS);
     socket.connect(address, TIMEOUT_MILLIS);
-    Socket stream = tls == null ? socket : secure(tls, isStandby);
+    Socket stream = tls == null ? socket : secure(tls, config.hasClusterKey, isStandby);
     drpc = new Drpc(stream.getInputStream(), stream.getOutputStream());
     try {
       drpc.invoke("/conch.v1.Conch/Stream");
@@ -176,8 +177,9 @@ final class Connection {
     notifyAll();
   }
 
-  private Socket secure(SSLContext tls, boolean isStandby) throws IOException {
-    SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);
+  private Socket secure(SSLContext tls, boolean hasClusterKey, boolean isStandby) throws IOException {
+    String name = hasClusterKey ? ClusterUrl.SERVER_NAME : endpoint.host();
+    SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, name, endpoint.port(), true);
     SSLParameters parameters = secured.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
     if (isStandby) {
@@ -187,6 +189,9 @@ final class Connection {
     try {
       secured.startHandshake();
     } catch (SSLException e) {
+      if (hasClusterKey && e.getCause() instanceof CertificateException) {
+        throw new HandshakeException(ClusterUrl.WRONG_KEY, e);
+      }
       // The subclasses report a TLS peer's failures, such as an untrusted certificate.
       throw e.getClass() == SSLException.class ? new HandshakeException(TLS_CLIENT_HINT + " (" + e.getMessage() + ")", e) : e;
     }

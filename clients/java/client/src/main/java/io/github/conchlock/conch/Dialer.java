@@ -49,6 +49,8 @@ final class Dialer {
   private volatile long retryAfterMillis;
   /** A node has rejected the client for a reason that faster attempts would not remove, or would worsen. */
   private volatile boolean isRejected;
+  /** The endpoint that has last failed to match the cluster key, or null. */
+  private volatile Endpoint wrongKeyAt;
   private int startedAttempts; // Only the thread of the rounds uses the count.
 
   Dialer(Core core, Transport transport, InetSocketAddress avoided, boolean forStandby) {
@@ -121,6 +123,12 @@ final class Dialer {
         runRound(Math.min(round == 1 ? firstStaggerMillis : staggerMillis, extraAttemptsAt - Clock.now()), false);
         long jitterMillis = Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
         pauseMillis = retryAfterMillis + Math.min(jitterMillis, extraAttemptsAt - Clock.now());
+      }
+      synchronized (core) {
+        if (wrongKeyAt != null && !isStopped()) {
+          transport.onWrongKey(wrongKeyAt);
+          wrongKeyAt = null;
+        }
       }
       stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
       retryAfterMillis = 0;
@@ -225,6 +233,10 @@ final class Dialer {
       if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {
         redirects = error.details.getEndpointsList().stream().map(Endpoint::parse).toList();
       }
+    }
+    if (ClusterUrl.WRONG_KEY.equals(failure.getMessage())) {
+      wrongKeyAt = endpoint;
+      isRejected = true;
     }
     skipWait();
     if (forStandby) {

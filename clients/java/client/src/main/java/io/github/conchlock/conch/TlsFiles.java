@@ -32,20 +32,27 @@ final class TlsFiles {
 
   private TlsFiles() {}
 
-  /** The arguments are those of {@link ClientConfig.Builder#tlsFiles}. */
-  static SSLContext load(Path ca, Path certificate, Path key) {
+  /** The files are those of {@link ClientConfig.Builder#tlsFiles}. A cluster key that is not empty replaces ca. */
+  static SSLContext load(String clusterKey, Path ca, Path certificate, Path key) {
     try {
+      TrustManager[] trust = null;
+      if (!clusterKey.isEmpty()) {
+        var anchor = new ByteArrayInputStream(ClusterUrl.anchor(clusterKey));
+        trust = trustManagers(CertificateFactory.getInstance("X.509").generateCertificate(anchor));
+      } else if (ca != null) {
+        trust = trustManagers(readCertificates(ca));
+      }
       SSLContext context = SSLContext.getInstance("TLS");
-      context.init(certificate == null ? null : keyManagers(certificate, key), ca == null ? null : trustManagers(ca), null);
+      context.init(certificate == null ? null : keyManagers(certificate, key), trust, null);
       return context;
     } catch (GeneralSecurityException | IOException e) {
       throw ConchException.invalid("cannot use the TLS files: " + e);
     }
   }
 
-  private static TrustManager[] trustManagers(Path ca) throws GeneralSecurityException, IOException {
+  private static TrustManager[] trustManagers(Certificate... cas) throws GeneralSecurityException, IOException {
     KeyStore store = emptyStore();
-    for (Certificate certificate : readCertificates(ca)) {
+    for (Certificate certificate : cas) {
       store.setCertificateEntry("ca" + store.size(), certificate);
     }
     TrustManagerFactory factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());

@@ -258,6 +258,14 @@ final class Transport {
     }
   }
 
+  /** Fails the calls of a client that has never connected, after a round in which a node did not match the cluster key. */
+  void onWrongKey(Endpoint endpoint) {
+    if (lastAddress == null) {
+      lastProblem = endpoint + ": " + ClusterUrl.WRONG_KEY;
+      calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, unavailable(Code.UNAVAILABLE)));
+    }
+  }
+
   /** Watches and queued claims outlast a rejected credential, so no caller gets the error. The warning names one of them. */
   private void warnOfRejection(ConchException error) {
     Stream<String> claims = core.claims.stream().filter(claim -> !claim.ended.isDone()).map(claim -> claim.spec.name());

@@ -46,14 +46,16 @@ class ConfigTest {
 
   @Test
   void invalidFilesFailAtOnce(@TempDir Path directory) throws IOException {
-    String file = Files.writeString(directory.resolve("file"), "token\n").toString();
-    assertEquals("token", load("CONCH_CREDENTIAL_FILE", file, "CONCH_KEY", "the key of an event").readCredential());
+    String file = Files.writeString(directory.resolve("file"), "conch_token\n").toString();
+    assertEquals("conch_token", load("CONCH_CREDENTIAL_FILE", file, "CONCH_KEY", "the key of an event").readCredential());
     assertInvalid("cannot read", () -> load("CONCH_CREDENTIAL_FILE", file + "2"));
     assertInvalid("has no certificate", () -> load("CONCH_CACERT", file));
     assertInvalid("must be set together", () -> load("CONCH_CERT", file));
     Files.writeString(Path.of(file), "token", StandardCharsets.UTF_16);
     assertInvalid("UTF-16", () -> load("CONCH_CREDENTIAL_FILE", file));
     assertInvalid("UTF-16", () -> load("CONCH_CACERT", file));
+    Files.writeString(Path.of(file), "password");
+    assertInvalid("neither an access token nor a JWT", () -> load("CONCH_CREDENTIAL_FILE", file));
     Files.writeString(Path.of(file), "\r\n");
     assertInvalid("is empty", () -> load("CONCH_CREDENTIAL_FILE", file));
   }
