@@ -74,6 +74,7 @@ final class Driver {
     } catch (LockLostException e) {
       answer = "Lost " + e.code();
     } catch (ConchException e) {
+      rejections.put(step.text("claim"), e.getMessage());
       answer = "ConchError " + e.code();
     } catch (InterruptedException e) {
       throw new AssertionError(e);
