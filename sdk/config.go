@@ -109,7 +109,9 @@ type Config struct {
 	// suspended; its origin does not matter. The default on Linux is CLOCK_BOOTTIME.
 	Now func() time.Duration
 
-	urlToken   func() string                                            // nil without a token from a URL; a function, so that printing a Config reveals nothing
+	// urlToken is nil without a token from a URL. It is a function, so that printing a Config reveals nothing.
+	urlToken func() string
+
 	lookupHost func(ctx context.Context, host string) ([]string, error) // nil if Dial resolves names
 }
 

@@ -64,8 +64,11 @@ func TestErrorAboutURLOmitsTheToken(t *testing.T) {
 	for want, err := range map[string]error{
 		"CONCH_URL: invalid cluster URL: it ends before": malformed, "have no address in common": conflict, "address 1 must be": argument,
 	} {
-		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "conch_") {
-			t.Errorf("got the error %v, want ErrInvalid with %q and without the token", err, want)
+		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got the error %v, want ErrInvalid with %q", err, want)
+		}
+		if strings.Contains(fmt.Sprint(err), "conch_") {
+			t.Errorf("the error %q contains the token", err)
 		}
 	}
 }

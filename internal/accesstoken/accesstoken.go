@@ -10,7 +10,6 @@ import (
 	"encoding/base32"
 	"errors"
 	"hash/crc32"
-	"regexp"
 	"strings"
 )
 
@@ -63,12 +62,6 @@ func checksum(text string) string {
 
 // Is reports whether text looks like an access token and not like another credential.
 func Is(text string) bool { return strings.HasPrefix(text, prefix) }
-
-// secretPattern matches the start of a token and, in its second group, as much of the secret as follows.
-var secretPattern = regexp.MustCompile(`(` + prefix + `[a-z2-7]{16}_)([a-z2-7][a-z2-7_]*)`)
-
-// Redact returns text without the secrets of the tokens in it.
-func Redact(text string) string { return secretPattern.ReplaceAllString(text, "${1}...") }
 
 // Parse parses the text of a token. Its errors never quote the input.
 func Parse(text string) (t Token, err error) {

@@ -75,10 +75,11 @@ func parse(text string) (URL, error) {
 	if u.Token != "" && !tokenPattern.MatchString(u.Token) {
 		return URL{}, errors.New("the access token is incomplete or mistyped")
 	}
-	var err error
-	if u.Endpoints, err = parseAddresses(parts[3]); err != nil {
+	endpoints, err := parseAddresses(parts[3])
+	if err != nil {
 		return URL{}, err
 	}
+	u.Endpoints = endpoints
 	if u.Cell != "" && bounds.CheckCell(u.Cell) != nil {
 		return URL{}, errors.New("the cell must be 1 to 63 lower-case letters, digits and hyphens")
 	}

@@ -26,3 +26,9 @@ func Redact(err error) error {
 	}
 	return err
 }
+
+// tokenPattern matches the public start of an access token, and then as much of its secret as follows.
+var tokenPattern = regexp.MustCompile(`(conch_[a-z2-7]{16}_)[a-z2-7][a-z2-7_]*`)
+
+// RedactTokens returns text without the secrets of the access tokens in it. The IDs of the tokens remain.
+func RedactTokens(text string) string { return tokenPattern.ReplaceAllString(text, "${1}...") }

@@ -68,7 +68,7 @@ func runCommandLine(a *app.App, args []string) int {
 	}
 	a.PrintError(err, cmd.CommandPath())
 	a.FinishSSORenewals()
-	a.RemoveTokenFile()
+	app.RemoveTokenFile(a)
 	log.Flush()
 	if errors.As(err, &s) && s.Signal != 0 && a.ExitBySignal != nil {
 		a.ExitBySignal(s.Signal)

@@ -20,7 +20,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
-	"github.com/conch-lock/conch/internal/accesstoken"
+	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -116,7 +116,7 @@ func (a *App) PrintError(err error, path string) {
 	}
 	if p.JSON {
 		f := p.FailureOf(err)
-		f.Message = accesstoken.Redact(f.Message) + note
+		f.Message = secretfile.RedactTokens(f.Message) + note
 		if isUsage {
 			f.Code = "USAGE"
 		}
@@ -125,7 +125,7 @@ func (a *App) PrintError(err error, path string) {
 		_ = p.WriteJSON(f)
 		return
 	}
-	printMessage(a, priority, "%s%s", accesstoken.Redact(p.DescribeError(err)), note)
+	printMessage(a, priority, "%s%s", secretfile.RedactTokens(p.DescribeError(err)), note)
 	if isUsage {
 		fmt.Fprintf(a.Err, "See %s --help.\n", path)
 	}

@@ -80,12 +80,12 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 			own = append(own, CredentialVariable+"="+path)
 		}
 	}
-	return a.environmentWith(not, own)
+	return environmentWith(a, not, own)
 }
 
 // CallEnvironment returns the environment for another conch process that connects with the settings of this process. Unlike
 // ChildEnvironment, it leaves the token in CONCH_URL, and lets the process look for the local node, which may start later.
-func (a *App) CallEnvironment() []string {
+func CallEnvironment(a *App) []string {
 	own, u := securityVariables(&a.Global), a.Global.URL()
 	switch {
 	case u != nil:
@@ -97,11 +97,11 @@ func (a *App) CallEnvironment() []string {
 	if a.Global.Cell == DefaultCell || flagSource(a.Cmd.Flags().Lookup("cell")) != clusterurl.Variable {
 		own = append(own, cellVariables(&a.Global)...)
 	}
-	return a.environmentWith([]string{clusterurl.EndpointsVariable}, own)
+	return environmentWith(a, []string{clusterurl.EndpointsVariable}, own)
 }
 
 // environmentWith returns this process's environment without its connection settings and the variables named in not, followed by own.
-func (a *App) environmentWith(not, own []string) []string {
+func environmentWith(a *App, not, own []string) []string {
 	drop := map[string]bool{
 		CellVariable:       true,
 		"CONCH_CACERT":     true,

@@ -123,7 +123,7 @@ func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 	if wrong != nil {
 		return wrong
 	}
-	return a.applyURL(cmd)
+	return applyURL(a, cmd)
 }
 
 // VisitFlags calls f with the flags of cmd and of all commands below it.

@@ -26,7 +26,7 @@ func (f *tokenFile) pathFor(token string) (string, error) {
 }
 
 // RemoveTokenFile removes the file from which child commands read the token of CONCH_URL. It must precede the exit.
-func (a *App) RemoveTokenFile() {
+func RemoveTokenFile(a *App) {
 	f := &a.tokenFile
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 
 // applyURL reads CONCH_URL, after the other variables have set their flags. Each part of the URL overrides its variable, and is
 // itself overridden by a flag on the command line.
-func (a *App) applyURL(cmd *cobra.Command) error {
+func applyURL(a *App, cmd *cobra.Command) error {
 	if ScopeOf(cmd) == ScopeServer {
 		return nil
 	}

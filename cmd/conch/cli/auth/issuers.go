@@ -86,7 +86,7 @@ with --kubernetes-issuer. If the nodes cannot reach the issuer, pass the keys as
 			i.Name = args[0]
 			if i.URL == "" {
 				return app.UsageErrorf("--url is required: the issuer URL, as in the iss claim of its tokens")
-						}
+			}
 			i.URL = strings.TrimSuffix(i.URL, "/.well-known/openid-configuration") // Keycloak and Entra ID show only this URL.
 			if client != "" {
 				if keys == "" && !strings.HasPrefix(i.URL, "https://") { // Okta shows only a domain.

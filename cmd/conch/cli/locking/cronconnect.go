@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
-	"github.com/conch-lock/conch/internal/accesstoken"
+	"github.com/conch-lock/conch/internal/secretfile"
 )
 
 // connectionKey returns a text that is equal for jobs whose calls connect in the same way. call has parsed the job's flags and environment.
@@ -19,7 +19,7 @@ func connectionKey(call *app.App, job *crontab.Job) string {
 	cmd := call.Cmd
 	var settings []string
 	if u := call.Global.URL(); u != nil {
-		settings = append(settings, accesstoken.Redact(u.Text())) // A token's ID remains.
+		settings = append(settings, secretfile.RedactTokens(u.Text())) // A token's ID remains.
 	}
 	for _, name := range []string{"endpoints", "cell", "credential-file", "cacert", "cert", "key", "insecure", "timeout"} {
 		if app.IsFlagSet(cmd, name) {

@@ -14,7 +14,7 @@ import (
 // CONCH_URL keeps its token, because a call can outlive this process. The call hides the token from the job's command.
 func jobEnvironment(a *app.App, job *crontab.Job) []string {
 	env := callEnvironment{}
-	for _, entry := range a.CallEnvironment() {
+	for _, entry := range app.CallEnvironment(a) {
 		name, value, _ := strings.Cut(entry, "=")
 		env[name] = value
 	}
