@@ -64,8 +64,11 @@ func (c httpCaller) expect(route, body string, status int, text string) {
 	response := c.send(route, body)
 	defer response.Body.Close()
 	got, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != status || !strings.Contains(string(got), text) {
-		c.t.Errorf("%s returned %d %.300q (%v), want %d with %q", route, response.StatusCode, got, err, status, text)
+	if err != nil {
+		c.t.Errorf("cannot read the response to %s: %v", route, err)
+	}
+	if response.StatusCode != status || !strings.Contains(string(got), text) {
+		c.t.Errorf("%s returned %d %.300q, want %d with %q", route, response.StatusCode, got, status, text)
 	}
 }
 
@@ -189,7 +192,7 @@ func TestClusterSecretEnablesAuthenticationInEveryCell(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Exposure = exposure })
 	createCells(t, c.nodes[0], "billing")
 	if e := putInCell(t, c.nodes[0], "billing"); e != nil {
-		t.Fatal(e)
+		t.Fatalf("a write in the open cell failed: %v", e)
 	}
 	c.killNode(0)
 	exposure = ExposureSocket

@@ -99,6 +99,19 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 	return d, nil
 }
 
+// ReadOwner returns the name of the node that owns a data directory, and the cells that have a subdirectory there. It takes no lock.
+func ReadOwner(filesystem disk.FS, dir string) (node string, cells []string, err error) {
+	owner, err := (&dataDir{fs: filesystem, path: dir}).readIdentity()
+	if err != nil {
+		return "", nil, err
+	}
+	cells, err = filesystem.List(path.Join(dir, cellsDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return owner.Name, cells, err
+}
+
 // rejoinHint tells the operator how to add a removed node again.
 func rejoinHint(name string) string {
 	return "to add it again, start it with an empty directory and run: " + shellcmd.Format("conch members add %s ADDRESS", name)

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/internal/record"
 	"pgregory.net/rapid"
+
+	"github.com/conch-lock/conch/internal/record"
 )
 
 // storedTable is a Table together with the rows that the store would hold for the table.
@@ -407,7 +408,7 @@ func TestAuthResetReplacesAllCredentialsWithOneAdminCredential(t *testing.T) {
 // whichever permission it lacks. For other clients, the denial names their identity.
 func TestDenialMessageNamesIdentityOrAsksAnonymousClientForToken(t *testing.T) {
 	need := Need{Locks, Acquire, Exactly("x")}
-	if text := need.Rejection(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {
+	if text := need.Rejection(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: set CONCH_URL") {
 		t.Errorf("the denial for an anonymous client is %q, want it to name the permission and ask for an access token", text)
 	}
 	if text := need.Rejection("team-a/cron"); text != "team-a/cron may not acquire locks exactly x" {

@@ -51,7 +51,7 @@ const Anonymous = "anonymous"
 // Remedy returns a hint that tells a denied client how its identity can obtain permissions.
 func Remedy(identity string) string {
 	if identity == Anonymous {
-		return "show an access token (CONCH_CREDENTIAL_FILE names its file) or a certificate, or log in"
+		return "set CONCH_URL to a URL from conch access, present an access token or a certificate, or log in"
 	}
 	return "an administrator can grant it a role with conch auth grant add"
 }

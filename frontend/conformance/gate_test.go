@@ -26,8 +26,11 @@ func TestOtherMachinesAreServedOnlyWhileAuthenticationIsEnforced(t *testing.T) {
 			writeErr := c.write(name)
 			_, lockErr := c.lock(name, false)
 			stored := hasName(frontendtest.Ask[*api.RangeResponse](open, allKeys(api.Space_KEYS)), name)
-			if writeErr == nil || lockErr == nil || stored || p.isHeld(open, name) {
-				t.Errorf("%s: another machine's write returned %v, and its lock %v; want two errors and no effect", name, writeErr, lockErr)
+			if writeErr == nil || stored {
+				t.Errorf("%s: another machine's write returned %v, want an error and no effect", name, writeErr)
+			}
+			if lockErr == nil || p.isHeld(open, name) {
+				t.Errorf("%s: another machine's lock returned %v, want an error and no effect", name, lockErr)
 			}
 		}
 

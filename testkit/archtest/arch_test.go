@@ -143,7 +143,7 @@ var direction = []struct {
 	{"cmd/conch/cli/clitest", []string{"api", "sdk", "cmd/conch/cli/app", "testkit/memcell", "testkit/testenv",
 		"testkit/bubble"}, "the tests of every command group may import it"},
 	{"cmd/conch/cli", commandImports("cmd/conch/cli/app", "cmd/conch/cli/auth", "cmd/conch/cli/cluster", "cmd/conch/cli/data",
-		"cmd/conch/cli/jobs", "cmd/conch/cli/locking", "cmd/conch/cli/server", "cmd/conch/tzdata"),
+		"cmd/conch/cli/jobs", "cmd/conch/cli/locking", "cmd/conch/cli/server", "cmd/conch/cli/setup", "cmd/conch/tzdata"),
 		"it joins the command groups into one tree"},
 	{"cmd/conch/cli/...", commandImports("cmd/conch/cli/app"), "command groups share code only through package app"},
 	{"cmd/...", commandImports("cmd/..."),
@@ -162,7 +162,8 @@ var direction = []struct {
 
 // commandImports lists what a package of the conch binary may import, in addition to own.
 func commandImports(own ...string) []string {
-	return append(own, "cmd/conch/backup", "cmd/conch/certificates", "cmd/conch/child", "cmd/conch/config", "cmd/conch/crontab",
+	return append(own, "cmd/conch/atomicfile", "cmd/conch/backup", "cmd/conch/certificates",
+		"cmd/conch/child", "cmd/conch/config", "cmd/conch/crontab",
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "frontend/etcd/...", "frontend/httpapi", "frontend/zookeeper/...",
 		"frontend/redis/...", "frontend/consul/...", "frontend/terraform",

@@ -36,6 +36,14 @@ func (s *Source) UploadFrom(ctx context.Context, write func(io.Writer) error) (*
 func (s *Source) uploadToReadyNode(ctx context.Context, backup io.Reader) (*api.CellBackup, error) {
 	search, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
+	if s.Socket != nil {
+		local := s.httpConfig(socketEndpoint)
+		local.Endpoints = []string{socketEndpoint}
+		if node := local.FindReady(search); node != nil {
+			defer node.Close()
+			return s.upload(ctx, node, backup)
+		}
+	}
 	failures := map[string]error{}
 	cfg := s.httpConfig("")
 	cfg.Failed = func(endpoint string, err error) { failures[endpoint] = err }

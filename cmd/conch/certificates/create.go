@@ -91,8 +91,15 @@ func parsePEM[T any](text []byte, read func([]byte) (T, error)) (x T, err error)
 
 // IssueNode writes a node's certificate and key to NAME.pem and NAME.key. They serve both the client port and the peer port.
 func (a *Authority) IssueNode(cluster, name string, hosts []string, lifetime time.Duration) error {
+	template := nodeTemplate(cluster, name, hosts)
+	template.NotAfter = a.now.Add(lifetime)
+	return a.issueLeaf(template, name)
+}
+
+// nodeTemplate returns the certificate of a node, without its validity period.
+func nodeTemplate(cluster, name string, hosts []string) *x509.Certificate {
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotAfter: a.now.Add(lifetime), KeyUsage: x509.KeyUsageDigitalSignature,
+		Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:        []*url.URL{{Scheme: "conch", Host: cluster, Path: "/node/" + name}},
 	}
@@ -103,7 +110,7 @@ func (a *Authority) IssueNode(cluster, name string, hosts []string, lifetime tim
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	return a.issueLeaf(template, name)
+	return template
 }
 
 // IssueClient writes a client's certificate and key to NAME.pem and NAME.key. The certificate authenticates the identity

@@ -4,5 +4,6 @@
 // instead of modification times, so it also notices swapped symbolic links. If the new files are invalid, or unusable while the
 // old files still work, the set keeps the old files.
 //
-// For users without their own CA, an [Authority] issues certificates for nodes and clients.
+// A node with a cluster [Secret] issues its own certificate, and needs no files. An [Authority] issues certificate files for nodes
+// and clients.
 package certificates

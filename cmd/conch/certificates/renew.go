@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/atomicfile"
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
@@ -147,26 +148,5 @@ func (a *Authority) renew(f pemFile, lifetime time.Duration) (Renewed, error) {
 		Expires:       template.NotAfter,
 		ExpiresWithCA: template.NotAfter.Before(a.now.Add(lifetime)),
 	}
-	return r, replaceFile(f.name, text.Bytes())
-}
-
-// replaceFile atomically replaces the contents of a file, and keeps its permissions, owner and group.
-func replaceFile(file string, content []byte) error {
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	next, err := os.CreateTemp(filepath.Dir(file), ".renewed-")
-	if err != nil {
-		return err
-	}
-	_, err = next.Write(content)
-	err = errors.Join(err, copyOwner(next, info), next.Chmod(info.Mode().Perm()), next.Sync(), next.Close())
-	if err == nil {
-		err = os.Rename(next.Name(), file)
-	}
-	if err != nil {
-		_ = os.Remove(next.Name()) // the original error is more useful
-	}
-	return err
+	return r, atomicfile.Replace(f.name, text.Bytes())
 }

@@ -2,6 +2,7 @@ package certificates
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -27,6 +28,8 @@ type Files struct {
 	RootCAs   File
 	// ClientCAs is the CA file that verifies client certificates. If it is set, the server requests a certificate from clients.
 	ClientCAs File
+	// Issued is the certificate from a cluster secret, or nil. It is used unless Cert is set, and its CA is trusted beside RootCAs.
+	Issued *Issued
 	// ForPeers is true if nodes present the certificate to each other.
 	ForPeers bool
 	// CheckOwner returns an error if a certificate does not belong to this node. If it is nil, the check is skipped.
@@ -164,8 +167,13 @@ func (s *Set) read() (*loadedFiles, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.server.RootCAs = c.client.RootCAs // A server verifies nothing with them, but watches the expiry of its own chain.
 	}
+	if s.files.Issued != nil {
+		if err := c.addIssued(s.files.Issued); err != nil {
+			return nil, err
+		}
+	}
+	c.server.RootCAs = c.client.RootCAs // A server verifies nothing with them, but watches the expiry of its own chain.
 	if s.files.ClientCAs.Path != "" {
 		c.clientCAs, c.server.ClientCAs, err = s.files.ClientCAs.readCertPool()
 		if err != nil {
@@ -179,6 +187,18 @@ func (s *Set) read() (*loadedFiles, error) {
 		ClientCAs: c.client.RootCAs, ClientAuth: tls.RequireAndVerifyClientCert,
 	}
 	return c, nil
+}
+
+// addIssued trusts the CA of a cluster secret, and uses the secret's certificate if the files have none.
+func (c *loadedFiles) addIssued(issued *Issued) error {
+	c.client.RootCAs = cmp.Or(c.client.RootCAs, x509.NewCertPool())
+	c.client.RootCAs.AppendCertsFromPEM(issued.CA)
+	if c.cert != nil {
+		return nil
+	}
+	pair, err := tls.X509KeyPair(issued.Chain, issued.Key)
+	c.client.Certificates, c.server.Certificates = []tls.Certificate{pair}, []tls.Certificate{pair}
+	return err
 }
 
 // readCertPool reads a file of CA certificates.

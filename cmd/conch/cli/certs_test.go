@@ -34,7 +34,7 @@ func TestCertsCreateIssuesNodeCertificatesAndRejectsInvalidFlags(t *testing.T) {
 			Cluster:       "conch",
 			ClientCacert:  files("clients-ca.pem"),
 			AdvertisePeer: "10.0.0." + name[1:] + ":7754",
-		}, true)
+		}, nil, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +83,7 @@ func TestCertsRenewExtendsExpiryAndRequiresCAKey(t *testing.T) {
 	g := app.GlobalFlags{Cell: app.DefaultCell, Cert: file("n1.pem"), Key: file("n1.key"), CACert: file("nodes-ca.pem")}
 	s, err := g.ServerTLS(config.Serve{
 		Name: "n1", Cluster: "conch", ClientCacert: file("clients-ca.pem"), AdvertisePeer: "10.0.0.1:7754",
-	}, true)
+	}, nil, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,8 +48,8 @@ func TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope(t *testing.T) {
 		code   int
 		says   string
 	}{
-		{`"$0" auth grant add client a`, 64, "pass --under or --exactly"},
-		{`"$0" auth grant rm client a`, 64, "pass --under or --exactly"},
+		{`"$0" auth grant add client a`, 64, "pass --under"},
+		{`"$0" auth grant rm client a`, 64, "pass --under"},
 		{`"$0" auth grant add client a --under team`, 0, "a has the role client under team\n"},
 		{`"$0" auth grant add client a --exactly x`, 0, "a has the role client exactly x\n"},
 		{`CONCH_UNDER="team 1" "$0" auth grant add client a`, 0, "a has the role client under team 1\n"},

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/host"
@@ -41,6 +42,7 @@ const exampleHandle = "lock1_AAAAAAAAAAAAAAAAAAAAAAEBZGVmYXVsdABkZXBsb3l_1czk"
 const shellPrelude = `fpath=(- .)
 shopt -s expand_aliases
 cat() { [[ $1 == reboot.handle ]] && echo "$HANDLE"; }
+sudo() { "$@"; }
 kill() { :; } # A killed conch would leave an incomplete record.
 alias sleep='break; :'
 `
@@ -114,7 +116,7 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recordingConch), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range []string{"state.json", "motd.txt", "reboot.handle"} { // The examples read these files.
+	for _, file := range []string{"state.json", "motd.txt", "reboot.handle", "secret.txt"} { // The examples read these files.
 		if err := os.WriteFile(filepath.Join(home, file), []byte("{}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -153,6 +155,9 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 			if i := slices.Index(words, "/etc/conch.toml"); i > 0 {
 				words[i] = settings
 			}
+			if i := slices.Index(words, packagedSecretFile); i > 0 {
+				words[i] = newSecretFile(t)
+			}
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
 			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ")
 			if code == app.ExitUsage && !lacksInput {
@@ -160,6 +165,19 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 			}
 		}
 	}
+}
+
+// packagedSecretFile is where the examples expect the cluster secret.
+const packagedSecretFile = "/etc/conch/secret"
+
+// newSecretFile returns the path of a file with a new cluster secret.
+func newSecretFile(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(path, []byte(certificates.NewSecret()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // runAgainstRejectingCluster runs a command line against a cluster and servers that reject everything. Errors in the
@@ -178,6 +196,9 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 			args[i] = regexp.MustCompile(`[\w.-]+:\d{4}\b`).ReplaceAllString(args[i], env["CONCH_ENDPOINTS"])
 		}
 	}
+	if slices.Contains(args, "certs") || slices.Contains(args, "restore") { // these use the settings of the node on the machine
+		env["CONCH_SECRET"], env["CONCH_DATA_DIR"] = certificates.NewSecret(), t.TempDir()
+	}
 	a, _, said := newTestApp(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
@@ -188,9 +209,9 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 			args = append(args, "--check")
 		}
 	}
-	if args[0] == "dev" { // would take its ports first
-		dev, _, _ := newRootCommand(a).Find(args[:1])
-		if err := dev.ParseFlags(args[1:]); err != nil {
+	if slices.Contains([]string{"dev", "init", "join"}, args[0]) { // would take ports, or contact the listed hosts
+		command, _, _ := newRootCommand(a).Find(args[:1])
+		if err := command.ParseFlags(args[1:]); err != nil {
 			return app.ExitUsage, err.Error()
 		}
 		return app.ExitFailed, ""
@@ -208,7 +229,7 @@ func TestDocumentedTOMLExamplesAreAcceptedByServe(t *testing.T) {
 			}
 			found++
 			path := filepath.Join(t.TempDir(), "conch.toml")
-			if err := os.WriteFile(path, []byte(e.Text), 0o600); err != nil {
+			if err := os.WriteFile(path, []byte(strings.ReplaceAll(e.Text, packagedSecretFile, newSecretFile(t))), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			code, errs := runAgainstRejectingCluster(t, "", []string{"serve", "--config", path})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/memcell"
 )
 
@@ -34,7 +35,8 @@ func TestLockRejectsNameOfElectionWithLeader(t *testing.T) {
 // A client that may only acquire locks must keep working, and must not fill the log with denied requests.
 func TestLockReadsOnlyElectionsThatItMayObserve(t *testing.T) {
 	credential := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(credential, []byte("secret"), 0o600); err != nil {
+	token, _, _ := sdk.NewCredential("ann", 0)
+	if err := os.WriteFile(credential, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for rule, wantReads := range map[string]int{

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
 	"github.com/conch-lock/conch/cmd/conch/cli/locking"
 	"github.com/conch-lock/conch/cmd/conch/cli/server"
+	"github.com/conch-lock/conch/cmd/conch/cli/setup"
 )
 
 // These are the command groups in the top-level help.
@@ -100,7 +101,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		id       string
 		commands []*cobra.Command
 	}{
-		{groupServer, []*cobra.Command{server.DevCommand(), server.ServeCommand()}},
+		{groupServer, []*cobra.Command{server.DevCommand(), setup.InitCommand(), setup.JoinCommand(), server.ServeCommand()}},
 		{groupJobs, []*cobra.Command{locking.CronCommand(), jobs.Command(), locking.OnceCommand(jobs.SharedWithOnce())}},
 		{groupLocks, []*cobra.Command{locking.LockCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand()}},
 		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
@@ -110,7 +111,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 			cluster.LeaderCommand(), cluster.SnapshotCommand(), cluster.SettingsCommand(), cluster.HashCommand(),
 		}},
 		{groupSecurity, []*cobra.Command{
-			auth.AuthCommand(), auth.AuditCommand(), auth.LoginCommand(), auth.LogoutCommand(), auth.CertsCommand(),
+			auth.AccessCommand(), auth.AuthCommand(), auth.AuditCommand(), auth.LoginCommand(), auth.LogoutCommand(), auth.CertsCommand(),
 		}},
 		{groupOther, []*cobra.Command{cluster.BenchCommand(), versionCommand(), completionCommand()}},
 	} {

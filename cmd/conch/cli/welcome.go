@@ -27,7 +27,7 @@ const (
 	hintsWithoutCluster = `  conch dev                           start a local development cluster
   export CONCH_URL=conch://...        connect to a cluster, with the URL from conch access
   export CONCH_ENDPOINTS=HOST:7654    connect to a cluster without TLS
-  conch serve --help                  learn how to run a node
+  conch init --help                   learn how to create a cluster
   conch status                        retry, and show the connection error
 `
 	hintsWithoutCredentials = `  conch login NAME                       log in with a password

@@ -2,6 +2,8 @@ package config
 
 import (
 	"net"
+	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -20,3 +22,45 @@ func (s Serve) WithHostName(hostName func() (string, error)) (Serve, error) {
 	s.AdvertiseClient = net.JoinHostPort(host, port)
 	return s, nil
 }
+
+// WithListedClientHost gives a node that listens on all interfaces an advertised client address, if it has none: the host that
+// InitialCluster lists for the node, with the client port.
+func (s Serve) WithListedClientHost() Serve {
+	_, port, _ := net.SplitHostPort(s.ListenClient)
+	if host := s.listedHost(); host != "" && s.AdvertiseClient == "" && port != "0" && isWildcardAddress(s.ListenClient) {
+		s.AdvertiseClient = net.JoinHostPort(host, port)
+	}
+	return s
+}
+
+// listedHost returns the host that InitialCluster lists for this node, or "".
+func (s Serve) listedHost() string {
+	for _, n := range s.InitialCluster {
+		if host, _, err := net.SplitHostPort(n.Peer); err == nil && n.Name == s.Name {
+			return host
+		}
+	}
+	return ""
+}
+
+// CertificateHosts returns the IP addresses and DNS names under which the settings say that others reach the node. It omits the
+// patterns of AllowHosts, and other names that a certificate cannot contain.
+func (s Serve) CertificateHosts() []string {
+	hosts := append([]string{s.listedHost()}, s.AllowHosts...)
+	for _, address := range []string{s.AdvertiseClient, s.AdvertisePeer, s.ListenClient, s.ListenPeer} {
+		if host, _, err := net.SplitHostPort(address); err == nil && !isWildcardAddress(address) {
+			hosts = append(hosts, host)
+		}
+	}
+	for i, host := range hosts {
+		hosts[i] = strings.TrimSuffix(host, ".")
+	}
+	slices.Sort(hosts)
+	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return !IsHost(host) })
+}
+
+// dnsName matches a DNS name in ASCII. Container names often have underscores.
+var dnsName = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*\.?$`)
+
+// IsHost reports whether text is an IP address or a DNS name, without a port.
+func IsHost(text string) bool { return net.ParseIP(text) != nil || dnsName.MatchString(text) }

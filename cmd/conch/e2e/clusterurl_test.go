@@ -172,7 +172,9 @@ func TestAllClientsNeedOnlyTheClusterURL(t *testing.T) {
 	r := newURLRig(t)
 	variable := "CONCH_URL=" + r.url.Text()
 	t.Run("through a forwarder", func(t *testing.T) { r.checkAllLock(t, nil, nil, variable) })
-	t.Run("nested", func(t *testing.T) { r.checkAllLock(t, []string{binary, "lock", "outer", "--shared", "--"}, nil, variable) })
+	t.Run("nested", func(t *testing.T) {
+		r.checkAllLock(t, []string{binary, "lock", "outer", "--shared", "--"}, nil, variable)
+	})
 	t.Run("issuing CA without its root", func(t *testing.T) {
 		endpoints := []string{r.node.Endpoint}
 		r.checkAllLock(t, nil, endpoints, "CONCH_CACERT="+r.dir+"/issuing.pem", "CONCH_CREDENTIAL_FILE="+r.dir+"/token")

@@ -55,8 +55,12 @@ type Spec struct {
 	Client, Peer net.Listener // if these are nil, the node listens on the configured addresses
 	TLS          TLS
 	Insecure     bool // --insecure: other machines may reach the node without authentication
-	Version      string
-	Log          io.Writer
+	// Exposure says whom a cell serves while it does not enforce authentication. Reachable is true if the client port listens
+	// beyond loopback.
+	Exposure  coordinator.Exposure
+	Reachable bool
+	Version   string
+	Log       io.Writer
 }
 
 // TLS holds the certificates of a node's client and peer ports. A nil set means that the port has no TLS. Ports with the same
@@ -120,6 +124,8 @@ func Start(s Spec) (Node, error) {
 		Frontends:          frontendConstructors(s.Frontends),
 		FrontendCells:      s.Frontends.String(),
 		Insecure:           s.Insecure,
+		Exposure:           s.Exposure,
+		Reachable:          s.Reachable,
 		CertificateError:   certificateCheck.problem,
 		CheckCertificates:  func() error { return s.TLS.firstProblem((*certificates.Set).CheckFiles) },
 		AcceptPlainClients: s.AcceptPlainClients,

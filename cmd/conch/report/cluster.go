@@ -250,6 +250,9 @@ func (t *textReport) addUpgradeStatus(s sdk.Status) {
 	}
 }
 
+// neverYear is the year in which certificates end that do not expire (RFC 5280).
+const neverYear = 9999
+
 // addCertificateExpiry adds the earliest expiry of the nodes' certificates, unless a warning already covers certificates.
 func (t *textReport) addCertificateExpiry(s sdk.Status) {
 	var first *time.Time
@@ -259,7 +262,7 @@ func (t *textReport) addCertificateExpiry(s sdk.Status) {
 		}
 	}
 	warned := slices.ContainsFunc(s.Looks, func(l sdk.Look) bool { return l.What == "certificate" || isCertificateDamage(l) })
-	if first != nil && !warned {
+	if first != nil && first.Year() < neverYear && !warned {
 		t.addLine("certificates are valid until %s", t.p.FormatTime(*first))
 	}
 }

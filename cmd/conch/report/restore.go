@@ -85,9 +85,13 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 	steps := [][]string{
 		{"Stop all nodes of the old cluster."},
 		holdersStep("This node", longestHold),
-		{"Start this node: " + serve + " " + shellcmd.Format("--data-dir=%s --listen-peer=%s …", cfg.DataDir, cfg.Peer)},
 		{
-			"Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
+			"Start this node with the saved cluster secret: sudo conch join HOST...",
+			"Without a secret: " + serve + " " + shellcmd.Format("--data-dir=%s --listen-peer=%s …", cfg.DataDir, cfg.Peer),
+		},
+		{
+			"Empty the data directories of the other nodes, and run the same conch join there.",
+			"Without a secret, start them with --join, and add each: conch members add NAME HOST:PORT",
 			"Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
 		},
 	}

@@ -37,8 +37,9 @@ func (a *App) SelectCell(cmd *cobra.Command, args []string) error {
 	switch {
 	case s == ScopeCell:
 		return a.cellFromFile(cmd)
-	case s == ScopeServer:
-		return nil
+	case s == ScopeServer && cell != DefaultCell:
+		return UsageErrorf("--cell %q cannot be used with a server, which always starts with the cell %q; add cells with conch cells create",
+			cell, DefaultCell)
 	case !IsOnCommandLine(cmd, "cell") || cell == DefaultCell:
 	case s == ScopeListing:
 		return nil

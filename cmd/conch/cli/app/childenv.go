@@ -106,7 +106,7 @@ func environmentWith(a *App, not, own []string) []string {
 		CellVariable:       true,
 		"CONCH_CACERT":     true,
 		"CONCH_CERT":       true,
-		"CONCH_KEY":        a.Global.preferSocket, // the key of an ignored node certificate
+		"CONCH_KEY":        a.Global.inNodeEnvironment, // the key of the node's certificate
 		tlsKeyVariable:     true,
 		CredentialVariable: true,
 		"CONCH_INSECURE":   true,

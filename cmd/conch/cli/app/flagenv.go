@@ -152,7 +152,7 @@ type KnownVariables []string
 func ListVariables(root *cobra.Command) KnownVariables {
 	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
 		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable},
-		[]string{JobVariable, JobStateVariable, clusterurl.Variable})
+		[]string{JobVariable, JobStateVariable, clusterurl.Variable, SecretVariable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
 	return known
 }

@@ -35,14 +35,15 @@ type GlobalFlags struct {
 	CredentialFile string // the value of --credential-file
 	Insecure       bool
 
-	// usesURL is set if the command has a CONCH_URL. clusterKey and token are its parts, unless a flag overrides them.
+	// usesURL is set if the command has a CONCH_URL. clusterKey and token are its parts, unless a flag overrides them. On a node,
+	// clusterKey can also come from the cluster secret.
 	usesURL           bool
 	clusterKey, token string
 
 	httpsFlags []string // the names of the flags whose address starts with https://
 
-	// preferSocket makes every command try the local node's Unix socket first; see ignoreNodeCertificate.
-	preferSocket bool
+	// inNodeEnvironment is set if CONCH_CERT is the local node's own certificate; see handleNodeCertificate.
+	inNodeEnvironment bool
 	// pipedCredential reads the file pipePath, if that is a pipe. Check sets both, and conch logout changes CredentialFile later.
 	pipedCredential func() (string, error)
 	pipePath        string
@@ -58,7 +59,7 @@ func (g *GlobalFlags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&g.Key, "key", "", "private key `FILE` for --cert")
 	flags.StringVar(&g.CredentialFile, "credential-file", "", "`FILE` that contains the access token")
 	flags.BoolVar(&g.Insecure, "insecure", false,
-		"clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
+		"clients: allow sending the access token without TLS; nodes: serve other machines without TLS or authentication")
 	flags.StringVar(&g.Cell, "cell", DefaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
 	MarkAddresses(flags, "endpoints")
 	NormalizeWith(flags, NormalizeKeyword, "output")
@@ -104,7 +105,7 @@ func (g *GlobalFlags) certificateFiles() certificates.Files {
 // certificate files for each connection, because a command may hold its lock for days.
 func (a *App) ClientTLS() (func() *tls.Config, error) {
 	g := a.Global
-	if g.CACert == "" && g.Cert == "" && !g.usesURL {
+	if g.CACert == "" && g.Cert == "" && g.URL() == nil {
 		if slices.Contains(g.httpsFlags, "endpoints") {
 			return nil, UsageErrorf("--endpoints with https:// requires --cacert FILE, the CA certificate for verifying servers")
 		}
@@ -127,16 +128,11 @@ func (a *App) ClientTLS() (func() *tls.Config, error) {
 	return secure, nil
 }
 
-// Connect dials the cell within --timeout.
+// Connect dials the cell within --timeout. Without --endpoints, it first tries the Unix socket in the local node's data directory,
+// which works regardless of the node's addresses and certificates, and needs no credential.
 func (a *App) Connect(ctx context.Context) (*sdk.Client, error) {
-	return connect(ctx, a, a.Global.preferSocket)
-}
-
-func connect(ctx context.Context, a *App, preferSocket bool) (*sdk.Client, error) {
-	if preferSocket {
-		if c := ConnectToLocalSocket(ctx, a); c != nil {
-			return c, nil
-		}
+	if c := ConnectToLocalSocket(ctx, a); c != nil {
+		return c, nil
 	}
 	cfg, err := a.ClientConfig()
 	if err != nil {
@@ -170,7 +166,7 @@ func (a *App) ClientConfig() (sdk.Config, error) {
 func (a *App) WithClient(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	c, err := a.ConnectPreferringSocket(ctx)
+	c, err := a.Connect(ctx)
 	if err != nil {
 		return err
 	}

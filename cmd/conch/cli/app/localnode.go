@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,6 +56,7 @@ func (a *App) DefaultToLocalNode(cmd *cobra.Command) {
 	if IsFlagSet(cmd, "endpoints") || ScopeOf(cmd) == ScopeServer {
 		return
 	}
+	trustLocalSecret(a, cmd)
 	node := a.LocalNode(cmd)
 	if node.Endpoint == "" && a.interfaceAddrs != nil {
 		a.Global.Endpoints = []string{findLocalEndpoint(a.interfaceAddrs())}
@@ -63,7 +65,7 @@ func (a *App) DefaultToLocalNode(cmd *cobra.Command) {
 		return
 	}
 	a.Global.Endpoints = []string{node.Endpoint}
-	ignoreNodeCertificate(a, cmd, node.Endpoint)
+	handleNodeCertificate(a, cmd, node.Endpoint)
 	if a.Global.CACert == "" && node.Cacert != "" {
 		if f, err := os.Open(node.Cacert); err == nil { // use the CA file only if this user may read it
 			f.Close()
@@ -94,28 +96,33 @@ func findLocalEndpoint(own []net.Addr) string {
 // localDialTimeout limits a connection attempt to one of this machine's own addresses.
 const localDialTimeout = 200 * time.Millisecond
 
-// ConnectViaDataDir connects through the Unix socket in dir if --data-dir is on the command line. Otherwise it calls
-// ConnectPreferringSocket.
+// ConnectViaDataDir connects through the Unix socket in dir if --data-dir is on the command line. Otherwise it calls Connect.
 func ConnectViaDataDir(ctx context.Context, a *App, dir string) (*sdk.Client, error) {
 	if IsOnCommandLine(a.Cmd, config.KeyDataDir) {
 		return a.DialSocket(ctx, dir)
 	}
-	return a.ConnectPreferringSocket(ctx)
+	return a.Connect(ctx)
 }
 
-// ConnectPreferringSocket connects to the cell. Without --endpoints, it first tries the Unix socket in the local node's data
-// directory, which works regardless of the node's addresses and certificates.
-func (a *App) ConnectPreferringSocket(ctx context.Context) (*sdk.Client, error) {
-	return connect(ctx, a, true)
+// LocalSocketDir returns the data directory of the local node, or "" if the command must not use that node's Unix socket.
+func LocalSocketDir(a *App) string {
+	// The socket cannot present a client certificate.
+	if IsFlagSet(a.Cmd, "endpoints") || (a.Global.Cert != "" && !a.Global.inNodeEnvironment) {
+		return ""
+	}
+	dir := a.LocalNode(a.Cmd).DataDir
+	if dir == "" || a.Global.Cell == DefaultCell {
+		return dir
+	}
+	if data, _ := coordinator.DescribeDataDir(dir); !slices.Contains(data.Cells, a.Global.Cell) {
+		return "" // the cell is on other nodes
+	}
+	return dir
 }
 
 // ConnectToLocalSocket returns a client on the local node's Unix socket, or nil if the command cannot use the socket.
 func ConnectToLocalSocket(ctx context.Context, a *App) *sdk.Client {
-	// The socket cannot present a client certificate, and another cell may be on other nodes.
-	if IsFlagSet(a.Cmd, "endpoints") || a.Global.Cert != "" || a.Global.Cell != DefaultCell {
-		return nil
-	}
-	dir := a.LocalNode(a.Cmd).DataDir
+	dir := LocalSocketDir(a)
 	if dir == "" {
 		return nil
 	}
@@ -127,8 +134,7 @@ func ConnectToLocalSocket(ctx context.Context, a *App) *sdk.Client {
 func (a *App) DialSocket(ctx context.Context, dir string) (*sdk.Client, error) {
 	var reason error
 	for _, dir := range []string{dir, filepath.Join(dir, "n1")} {
-		dial := func(ctx context.Context, _ string) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
-		probe, err := dial(ctx, "")
+		probe, err := coordinator.DialSocket(ctx, dir)
 		if err != nil {
 			if reason == nil {
 				reason = err
@@ -140,8 +146,14 @@ func (a *App) DialSocket(ctx context.Context, dir string) (*sdk.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		cfg.Endpoints, cfg.IgnoreLeader, cfg.GetTLS, cfg.Dial = []string{DefaultEndpoint}, true, nil, dial
-		return a.Dial(ctx, cfg)
+		return a.Dial(ctx, SocketConfig(cfg, dir))
 	}
 	return nil, reason
+}
+
+// SocketConfig returns cfg for a client that uses only the Unix socket in a node's data directory.
+func SocketConfig(cfg sdk.Config, dir string) sdk.Config {
+	cfg.Endpoints, cfg.IgnoreLeader, cfg.GetTLS = []string{DefaultEndpoint}, true, nil
+	cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
+	return cfg
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
-// ignoreNodeCertificate handles a command that inherits a node's environment, as under kubectl exec. CONCH_CERT is then the node's own
-// certificate. The command ignores it and prefers the Unix socket, unless the certificate works as the command's credential.
-func ignoreNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
+// handleNodeCertificate handles a command that inherits a node's environment, as under kubectl exec. CONCH_CERT is then the node's own
+// certificate. The command prefers the Unix socket. On other connections, it presents the certificate only if that works as its credential.
+func handleNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 	g := &a.Global
 	dataDir, _ := a.Getenv("CONCH_DATA_DIR")
 	if dataDir == "" || g.Cert == "" || g.CACert == "" || IsOnCommandLine(cmd, "cert") {
@@ -34,8 +34,9 @@ func ignoreNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 	peerHost, _, _ := net.SplitHostPort(NodeSettings(a, cmd)(config.KeyAdvertisePeer))
 	onlyForPeers := leaf.VerifyHostname(peerHost) == nil && leaf.VerifyHostname(host) != nil
 	if g.CredentialFile != "" || onlyForPeers || !identifiesClient(leaf, chain, loaded.RootCAs) {
-		g.Cert, g.Key, g.preferSocket = "", "", true
+		g.Cert, g.Key = "", ""
 	}
+	g.inNodeEnvironment = true
 }
 
 // identifiesClient reports whether a node that trusts the CAs derives an identity from a certificate.

@@ -12,13 +12,8 @@ import (
 )
 
 // ServerTLS loads the certificates for a node's client and peer ports. If several is true, the cluster has several nodes, which
-// authenticate each other with mTLS. Client certificates are optional.
-func (g *GlobalFlags) ServerTLS(node config.Serve, several bool) (s host.TLS, err error) {
-	if g.Cell != coordinator.DefaultCell {
-		return s, UsageErrorf(
-			"--cell %q cannot be used with a server, which always starts with the cell %q; add cells with conch cells create",
-			g.Cell, coordinator.DefaultCell)
-	}
+// authenticate each other with mTLS. Client certificates are optional. secret is the cluster secret, or nil.
+func (g *GlobalFlags) ServerTLS(node config.Serve, secret *certificates.Secret, several bool) (s host.TLS, err error) {
 	if (node.PeerCert == "") != (node.PeerKey == "") {
 		return s, UsageErrorf("--peer-cert and --peer-key must be used together, got --peer-cert %q and --peer-key %q",
 			node.PeerCert, node.PeerKey)
@@ -34,6 +29,9 @@ func (g *GlobalFlags) ServerTLS(node config.Serve, several bool) (s host.TLS, er
 	}
 	if node.PeerCacert != "" {
 		files.RootCAs = certificates.File{Flag: "--peer-cacert", Path: node.PeerCacert}
+	}
+	if secret != nil {
+		return g.serverTLSFromSecret(node, secret, files)
 	}
 	if node.ClientCacert != "" && g.Cert == "" {
 		return s, UsageErrorf("--client-cacert %q requires TLS: set --cert, --key and --cacert", node.ClientCacert)
@@ -64,6 +62,26 @@ func (g *GlobalFlags) ServerTLS(node config.Serve, several bool) (s host.TLS, er
 		files.RootCAs, files.ClientCAs = certificates.File{}, clients
 		s.Client, err = OpenCertificates(files)
 	}
+	return s, err
+}
+
+// serverTLSFromSecret gives each port its own certificate file, or else a certificate from the secret. --cert counts only for the
+// client port. peer has the files of the peer port.
+func (g *GlobalFlags) serverTLSFromSecret(node config.Serve, secret *certificates.Secret, peer certificates.Files) (s host.TLS, err error) {
+	issued, err := secret.IssueNode(node.Cluster, node.Name, node.CertificateHosts())
+	if err != nil {
+		return s, UsageErrorf("%v", err)
+	}
+	client := g.certificateFiles()
+	client.RootCAs, client.ClientCAs, client.Issued, peer.Issued = certificates.File{}, peer.ClientCAs, issued, issued
+	if node.PeerCert == "" {
+		peer.Cert, peer.Key = certificates.File{Flag: "--" + config.KeySecretFile}, certificates.File{}
+	}
+	s.Peer, err = OpenCertificates(peer)
+	if err != nil {
+		return s, err
+	}
+	s.Client, err = OpenCertificates(client)
 	return s, err
 }
 

@@ -49,9 +49,9 @@ func applyURL(a *App, cmd *cobra.Command) error {
 }
 
 // URL returns the effective settings as a URL, with the token of CONCH_URL if that token is in use. It returns nil if the command
-// has no CONCH_URL.
+// has neither a CONCH_URL nor a cluster key.
 func (g *GlobalFlags) URL() *clusterurl.URL {
-	if !g.usesURL {
+	if !g.usesURL && g.clusterKey == "" {
 		return nil
 	}
 	return &clusterurl.URL{Key: g.clusterKey, Token: g.urlToken(), Cell: g.Cell, Endpoints: g.Endpoints}
@@ -82,6 +82,6 @@ func trustClusterKey(secure func() *tls.Config, key string) (func() *tls.Config,
 func withoutSecrets(env []string) []string {
 	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
 		name, value, _ := strings.Cut(entry, "=")
-		return name == "CONCH_SECRET" || name == clusterurl.Variable || (name == clusterurl.EndpointsVariable && clusterurl.Is(value))
+		return name == SecretVariable || name == clusterurl.Variable || (name == clusterurl.EndpointsVariable && clusterurl.Is(value))
 	})
 }

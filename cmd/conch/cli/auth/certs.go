@@ -21,9 +21,33 @@ import (
 
 // CertsCommand returns the command conch certs.
 func CertsCommand() *cobra.Command {
-	group := app.CommandGroup("certs", "Create and renew TLS certificates",
-		"  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
+	group := app.CommandGroup("certs", "Print, create and renew TLS certificates",
+		"  sudo conch certs ca >ca.pem\n  conch certs create --dir certs --client bob\n  conch certs renew --dir certs",
+		certsCACommand(), certsCreateCommand(), certsRenewCommand())
 	return app.WithScope(app.ScopeNone, group)
+}
+
+func certsCACommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ca", Short: "Print the CA certificate of a cluster with a secret",
+		Long: `Prints the CA certificate for clients that cannot use CONCH_URL, such as curl, Prometheus and etcdctl.
+The certificate is public. It is derived from the secret of the node on this machine, or from CONCH_SECRET.`,
+		Example: "  sudo conch certs ca >ca.pem",
+		Args:    app.ExactArgs(),
+		RunE: app.RunWithApp(func(_ context.Context, a *app.App, _ []string) error {
+			secret, err := app.LocalClusterSecret(a)
+			switch p := a.StdoutPrinter(); {
+			case err != nil:
+				return err
+			case secret == nil:
+				return app.UsageErrorf("this machine has no cluster secret: run the command as root on a node, or set %s", app.SecretVariable)
+			case p.JSON:
+				return p.WriteJSON(map[string]any{"certificate": string(secret.CA())})
+			}
+			_, err = a.Out.Write(secret.CA())
+			return err
+		}),
+	}
 }
 
 func certsRenewCommand() *cobra.Command {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -91,7 +90,7 @@ func (n cellEnabler) enable(ctx context.Context, cell string) error {
 // connect connects to the selected cell. If the cell does not accept the user's credential, which belongs to the default cell, the
 // client presents none.
 func (n cellEnabler) connect(ctx context.Context) (*sdk.Client, error) {
-	c, err := n.dial(ctx)
+	c, err := app.ConnectViaDataDir(ctx, n.a, n.dataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -101,18 +100,5 @@ func (n cellEnabler) connect(ctx context.Context) (*sdk.Client, error) {
 	_ = c.Close()
 	defer func(was string) { n.a.Global.CredentialFile = was }(n.a.Global.CredentialFile)
 	n.a.Global.CredentialFile = ""
-	return n.dial(ctx)
-}
-
-// dial prefers the local node's socket, whose clients administer every cell that the node hosts.
-func (n cellEnabler) dial(ctx context.Context) (*sdk.Client, error) {
-	if app.IsOnCommandLine(n.a.Cmd, config.KeyDataDir) {
-		return n.a.DialSocket(ctx, n.dataDir)
-	}
-	if dir := n.a.LocalNode(n.a.Cmd).DataDir; dir != "" && !app.IsFlagSet(n.a.Cmd, "endpoints") {
-		if c, err := n.a.DialSocket(ctx, dir); err == nil {
-			return c, nil
-		}
-	}
-	return n.a.Connect(ctx)
+	return app.ConnectViaDataDir(ctx, n.a, n.dataDir)
 }

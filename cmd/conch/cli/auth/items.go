@@ -122,10 +122,12 @@ func addGrantScopeFlags(c *cobra.Command, g *sdk.RoleGrant) {
 	c.Flags().Func("exactly", "restrict the role to this `NAME`", narrow("exactly"))
 }
 
+var errUnderReplaced = app.UsageErrorf("an enclosing conch command has replaced CONCH_UNDER, so the names for this role are unknown: " +
+	"pass --under, or run this command with an empty CONCH_UNDER for all names")
+
 func (e *authEditor) changeGrant(g sdk.RoleGrant, args []string, verb, lasts string, change func(sdk.RoleGrant) sdk.RightsChange) error {
 	if g.Names == "" && e.a.IsUnderVariableReplaced() { // The user may have set a path, so a grant for all names is not safe.
-		return app.UsageErrorf("an enclosing conch command has replaced CONCH_UNDER, so the names for this role are unknown: " +
-			"pass --under or --exactly, or run this command with an empty CONCH_UNDER for all names")
+		return errUnderReplaced
 	}
 	g.Role, g.Identity = args[0], args[1]
 	text := g.Identity + " " + verb + " " + g.Role

@@ -83,42 +83,13 @@ func (p *passwordInput) read(ctx context.Context, a *app.App, prompt string) (st
 		}
 		return config.ParseSecret(textfile.Decode(text))
 	}
-	text, err := promptWithoutEcho(ctx, in, a.Err, prompt)
+	text, err := app.PromptWithoutEcho(ctx, in, a.Err, prompt)
 	if err != nil || !p.confirm {
 		return text, err
 	}
-	again, err := promptWithoutEcho(ctx, in, a.Err, "Repeat the password")
+	again, err := app.PromptWithoutEcho(ctx, in, a.Err, "Repeat the password")
 	if err == nil && again != text {
 		err = errors.New("the passwords do not match: nothing was changed")
 	}
 	return text, err
-}
-
-// promptWithoutEcho reads a line from the terminal with echo turned off. If ctx ends first, echo is restored.
-func promptWithoutEcho(ctx context.Context, in *os.File, out io.Writer, prompt string) (string, error) {
-	before, err := term.GetState(int(in.Fd()))
-	if err != nil {
-		return "", fmt.Errorf("cannot read from the terminal: %w", err)
-	}
-	defer fmt.Fprintln(out)
-	fmt.Fprintf(out, "%s: ", report.Escape(prompt))
-	type line struct {
-		text []byte
-		err  error
-	}
-	typed := make(chan line, 1)
-	go func() { // the goroutine ends when the line is entered or the process exits
-		text, err := term.ReadPassword(int(in.Fd()))
-		typed <- line{text, err}
-	}()
-	select {
-	case l := <-typed:
-		if l.err != nil {
-			return "", fmt.Errorf("cannot read from the terminal: %w", l.err)
-		}
-		return string(l.text), nil
-	case <-ctx.Done():
-		_ = term.Restore(int(in.Fd()), before) // the process is about to end
-		return "", context.Cause(ctx)
-	}
 }

@@ -151,7 +151,7 @@ func printCell(a *app.App, x sdk.Cell, done string) error {
 // copying a large state takes, unless the cell has reported a problem for memberChangeTimeout.
 func pollCell(ctx context.Context, a *app.App, name, done string, complete func(sdk.Cell) bool) (x sdk.Cell, err error) {
 	first, cancel := context.WithTimeout(ctx, a.Global.Timeout)
-	c, err := a.ConnectPreferringSocket(first)
+	c, err := a.Connect(first)
 	cancel()
 	if err != nil {
 		return x, err

@@ -115,11 +115,10 @@ func (x *cellCreation) restore(ctx context.Context, a *app.App, cfg coordinator.
 		return err
 	}
 	defer b.Close()
-	client, err := a.ClientConfig()
+	to, err := newBackupSource(a)
 	if err != nil {
 		return err
 	}
-	to := &backup.Source{Endpoints: a.Global.Endpoints, TLS: client.GetTLS, Credential: client.Credential, Timeout: a.Global.Timeout}
 	var restored coordinator.RestoredCell
 	x.cfg.Backup, err = to.UploadFrom(ctx, func(out io.Writer) (err error) {
 		restored, err = b.Export(cfg, out)

@@ -40,7 +40,7 @@ func membersAddCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "add NAME HOST:PORT", Short: "Add a node by its name and peer address",
 		Long: "Adds the node NAME to the cluster. HOST:PORT is its peer address.\n" + newNodeHelp,
-		Example: `  conch serve --name n4 --join --data-dir /var/lib/conch \
+		Example: `  conch serve --name n4 --join --data-dir /var/lib/conch --secret-file /etc/conch/secret \
     --listen-client 10.0.0.4:7654 --listen-peer 10.0.0.4:7754      # on the new machine
   conch members add n4 10.0.0.4:7754`,
 		Args: app.ExactArgs("NAME", "HOST:PORT"),
@@ -88,7 +88,10 @@ func membersRemoveCommand() *cobra.Command {
 		Use: "remove NAME", Short: "Remove a node permanently",
 		Annotations: app.Traits{FirstArg: app.NodeName}.Annotations(),
 		Long: `The removed node stops with exit code 78, and its data directory cannot be used again. To bring the
-node back, start it with an empty data directory and run conch members add.
+node back, empty that directory, and run conch join or conch members add.
+
+Removal ends only the membership. A machine that still has the cluster secret, or a node's certificate,
+can join again, so delete those files from it, or rotate them.
 
 The removal is rejected if the remaining reachable nodes would not form a quorum. If the node hosts
 cells besides the default cell, run conch members drain first. Some cells have a replica on every
@@ -96,9 +99,14 @@ voting member; the command waits until the node has left those cells too.`,
 		Example: "  conch members remove n4",
 		Args:    app.ExactArgs("NAME"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			return memberChange{"removed", false, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
+			err := memberChange{"removed", false, func(ctx context.Context, c *sdk.Client) (sdk.Member, error) {
 				return c.RemoveMember(ctx, args[0], forceOptions(force)...)
 			}}.run(ctx, a)
+			if err == nil && a.Global.ClusterKey() != "" {
+				a.Notify("with the cluster secret, %s can join again: delete the secret from that machine, or rotate the secret",
+					report.Escape(args[0]))
+			}
+			return err
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove the node even if the remaining cluster could not survive another node failure, or the node is unreachable and hosts a cell that has lost quorum")

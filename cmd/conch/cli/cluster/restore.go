@@ -95,8 +95,8 @@ func snapshotRestoreCommand() *cobra.Command {
 		Annotations: app.Traits{Scope: app.ScopeCluster}.Annotations(),
 		Long: `Restores the backup in FILE into the data directory of a new cluster's first node. If FILE is "-", the
 backup is read from standard input. The restore runs offline, without a running node. After the
-restore, start the first node. Start the other nodes with empty data directories, and add each with
-conch members add.
+restore, run conch join with the saved cluster secret, first on that machine, and then on the others
+with empty data directories. The command prints these steps, also for nodes without a secret.
 
 A backup of all cells restores every cell onto the first node. When you add the other nodes under
 their old names, each cell moves back to the nodes that hosted it. For a directory DIR, the command
@@ -115,12 +115,12 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
     revokes every access token, password and JWT issued so far.
   - An identity that was blocked after the backup is no longer blocked. Use --block to block the
     identity again.`,
-		Example: `  conch snapshot restore /backup/conch.snapshot --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754
+		Example: `  sudo conch snapshot restore /backup/conch.snapshot --name n1 --peer 10.0.0.1:7754
   ssh backup 'cat conch.snapshot' | conch snapshot restore - --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754`,
 		Args: app.ExactArgs("FILE"),
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of the new node; it must be empty or not exist")
+	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory `DIR` of the new node; it must be empty or not exist (default: that of the node on this machine)")
 	f.StringVar(&cfg.Name, "name", "n1", "`NAME` of the new node")
 	f.StringVar(&cfg.Peer, "peer", "127.0.0.1:7754", "peer address `HOST:PORT` of the new node")
 	app.MarkAddresses(f, "peer")
@@ -133,6 +133,9 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 		app.SetEnvVarName(f, key, "CONCH_RESTORE_"+strings.ToUpper(strings.ReplaceAll(key, "-", "_")))
 	}
 	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+		if !app.IsFlagSet(c, config.KeyDataDir) {
+			cfg.DataDir = a.LocalNode(c).DataDir
+		}
 		if cfg.DataDir == "" {
 			return app.UsageErrorf("--data-dir is required: give an empty directory for the new node")
 		}

@@ -224,18 +224,11 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 			return backup.FromStoppedNodeCell(s.dataDir, s.cluster, cell)(out)
 		}, nil
 	}
-	cfg, err := a.ClientConfig()
+	source, err := newBackupSource(a)
 	if err != nil {
 		return nil, err
 	}
-	source := backup.Source{
-		Endpoints: a.Global.Endpoints, TLS: cfg.GetTLS, Credential: cfg.Credential, UseDefaultCellCredential: !s.oneCell,
-		Timeout: a.Global.Timeout, StallTimeout: backupStallTimeout(a),
-	}
-	// The same conditions as in ConnectPreferringSocket.
-	if dir := a.LocalNode(a.Cmd).DataDir; !s.oneCell && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" {
-		source.Socket = func(ctx context.Context) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
-	}
+	source.UseDefaultCellCredential, source.StallTimeout = !s.oneCell, backupStallTimeout(a)
 	if a.ErrTerminal && a.Global.Output == "text" {
 		last := time.Now()
 		source.Progress = func(bytes int64) {
@@ -251,6 +244,19 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 		source.Cell, source.Stale = cell, stale
 		return source.Copy(ctx, out)
 	}, nil
+}
+
+// newBackupSource returns the settings for the transfer of a backup. As for other commands, the local node's socket comes first.
+func newBackupSource(a *app.App) (*backup.Source, error) {
+	cfg, err := a.ClientConfig()
+	if err != nil {
+		return nil, err
+	}
+	source := &backup.Source{Endpoints: a.Global.Endpoints, TLS: cfg.GetTLS, Credential: cfg.Credential, Timeout: a.Global.Timeout}
+	if dir := app.LocalSocketDir(a); dir != "" {
+		source.Socket = func(ctx context.Context) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
+	}
+	return source, nil
 }
 
 // defaultBackupStallTimeout is how long a backup may make no progress, unless --timeout is set.

@@ -45,7 +45,7 @@ func TestConfigFileAcceptsEveryFlagAsTypedValueOrString(t *testing.T) {
 		if !ok {
 			t.Errorf("--%s has the type %s, want a type with a TOML sample: add it to config.Schema and this test", f.Name, f.Value.Type())
 		}
-		if !ok || f.Name == "config" {
+		if !ok || f.Name == "config" || f.Name == app.CheckExposureFlag {
 			return
 		}
 		for _, value := range []string{sample.natural, sample.quoted} {

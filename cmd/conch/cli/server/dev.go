@@ -81,7 +81,7 @@ func runDevCluster(ctx context.Context, a *app.App, r devOptions) error {
 	h := host.New(ctx, a.StartNode)
 	defer h.Close()
 	app.IgnoreSIGPIPE()
-	secure, err := a.Global.ServerTLS(config.Serve{}, r.nodes > 1)
+	secure, err := a.Global.ServerTLS(config.Serve{}, nil, r.nodes > 1)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,152 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/internal/clusterurl"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// defaultAccessRole is the role that conch access grants without --role.
+const defaultAccessRole = "client"
+
+// accessRequest holds the argument and the flags of conch access.
+type accessRequest struct {
+	identity    string
+	role, under string
+	lifetime    time.Duration
+	hosts       []string
+}
+
+// AccessCommand returns the command conch access.
+func AccessCommand() *cobra.Command {
+	var r accessRequest
+	c := &cobra.Command{
+		Use: "access NAME", Short: "Create the CONCH_URL for a program or a person",
+		Long: `Grants a role to the identity NAME, creates an access token, and prints a URL with the token, the
+addresses of the nodes and the cluster's public key. The conch command and all client libraries need only
+that URL, in the variable CONCH_URL. The URL is a secret, and is shown only once.
+
+A name such as billing/app gets its role only for the locks, elections, jobs and keys under billing/. A
+name without a slash needs --role, and gets that role for all names. An identity that already has a role
+keeps it, and gets no other, unless you pass --role or --under.
+
+Each call adds a token. To revoke one, use conch auth credential ls and conch auth credential revoke.`,
+		Example: "  sudo conch access billing/app\n  sudo conch access ann --role on-call\n  sudo conch access prometheus --role monitor -o json",
+		Args:    app.ExactArgs("NAME"),
+		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
+			r.identity = args[0]
+			if err := rbac.CheckIdentity(r.identity); err != nil {
+				return app.UsageErrorf("%v", err)
+			}
+			if err := checkLifetime(r.lifetime); err != nil {
+				return err
+			}
+			return withAuthEditor(ctx, a, r.run)
+		}),
+	}
+	f := c.Flags()
+	f.StringVar(&r.role, "role", "", "`ROLE` to grant, such as reader, on-call or admin (default: "+defaultAccessRole+")")
+	f.StringVar(&r.under, "under", "", "restrict the role to names that start with this `PATH` and a slash (default: the path of NAME)")
+	f.DurationVar(&r.lifetime, "lifetime", 0, "`DURATION` until the token expires (default: never)")
+	f.StringSliceVar(&r.hosts, "hosts", nil, "comma-separated `HOST[:PORT]` addresses for the URL (default: those of the nodes)")
+	return c
+}
+
+// run makes the grant and the token in one change, so that a failure leaves neither.
+func (r *accessRequest) run(e *authEditor) error {
+	url, err := r.clusterURL(e)
+	if err != nil {
+		return err
+	}
+	grant, err := r.newGrant(e)
+	if err != nil {
+		return err
+	}
+	token, id, change := sdk.NewCredential(r.identity, r.lifetime)
+	changes, summary := []sdk.RightsChange{change}, "keeps its roles"
+	if grant != nil {
+		changes, summary = append(changes, sdk.Give(*grant)), strings.TrimSpace("has the role "+grant.Role+" "+grant.Names)
+	}
+	if err := e.c.ChangeRights(e.ctx, changes...); err != nil {
+		return err
+	}
+	url.Token = token
+	p := e.a.StdoutPrinter()
+	if p.JSON {
+		return p.WriteJSON(map[string]any{"url": url.Text(), "token": token, "id": id, "identity": r.identity})
+	}
+	e.a.Notify("%s %s; set CONCH_URL to this URL, which is shown only once", report.Escape(r.identity), report.Escape(summary))
+	if url.Key == "" {
+		e.a.Notify("the URL has no cluster key, so clients also need CONCH_CACERT, unless their system trusts the CA of the nodes")
+	}
+	return p.Line("%s", url.Text())
+}
+
+// clusterURL returns the URL without its token.
+func (r *accessRequest) clusterURL(e *authEditor) (clusterurl.URL, error) {
+	status, err := e.c.Status(e.ctx)
+	if err != nil {
+		return clusterurl.URL{}, err
+	}
+	if len(status.Nodes) == 0 {
+		return clusterurl.URL{}, app.ExitWith(app.ExitNoCluster, errClusterNotFormed)
+	}
+	if !slices.ContainsFunc(status.Nodes, func(n sdk.NodeStatus) bool { return n.CertificateExpires != nil }) && !status.Own {
+		return clusterurl.URL{}, app.UsageErrorf("a URL needs TLS, which this cluster lacks: use CONCH_ENDPOINTS, " +
+			"with a token from conch auth credential create if authentication is enabled")
+	}
+	url := clusterurl.URL{Key: e.a.Global.ClusterKey(), Endpoints: r.hosts, Cell: e.a.Global.Cell}
+	if len(r.hosts) == 0 {
+		for _, n := range status.Nodes {
+			url.Endpoints = append(url.Endpoints, n.Endpoint)
+		}
+		url.Endpoints = slices.DeleteFunc(url.Endpoints, func(endpoint string) bool { return endpoint == "" })
+		slices.Sort(url.Endpoints)
+	}
+	url, err = clusterurl.Parse(url.Text())
+	if err != nil {
+		return url, app.UsageErrorf("a URL cannot contain these addresses: set --hosts to the HOST or HOST:PORT of each node")
+	}
+	return url, nil
+}
+
+// newGrant returns the grant that the identity gets, or nil if the identity only gets another token.
+func (r *accessRequest) newGrant(e *authEditor) (*sdk.RoleGrant, error) {
+	grant := &sdk.RoleGrant{Identity: r.identity, Role: cmp.Or(r.role, defaultAccessRole)}
+	if r.role == "" && r.under == "" {
+		grants, err := e.c.Grants(e.ctx)
+		if err != nil || slices.ContainsFunc(grants, func(g sdk.RoleGrant) bool { return g.Identity == r.identity }) {
+			return nil, err
+		}
+	}
+	path := r.identity[:max(0, strings.LastIndexByte(r.identity, '/'))]
+	switch under := cmp.Or(r.under, path); {
+	case under != "":
+		grant.Names = "under " + under
+	case r.role == "":
+		return nil, app.UsageErrorf("say what %s may use: write TEAM/NAME for the names under TEAM/, or pass --role for all names",
+			app.Quote(r.identity))
+	case e.a.IsUnderVariableReplaced():
+		return nil, errUnderReplaced
+	}
+	if grant.Names != "" && r.role == monitorRole {
+		return nil, app.UsageErrorf("the role %s covers the whole cluster, so give it to a name without a slash, and omit --under", r.role)
+	}
+	return grant, nil
+}
+
+// monitorRole is the built-in role whose only rule takes no names, so a path would leave nothing of it.
+const monitorRole = "monitor"
+
+var errClusterNotFormed = errors.New("the cluster has not formed yet: conch status shows what it is waiting for")
