@@ -6,8 +6,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// buildHelmChart packs the Helm chart as `helm package` does. files/kubernetes/conch.yaml is the chart's output with the
-// default values.
+// buildHelmChart packs the Helm chart as `helm package` does. files/kubernetes/conch.yaml is the chart's output with
+// secretName=conch.
 func buildHelmChart(r *artifacts, source string) error {
 	dir := filepath.Join(source, "packaging", "files", "chart")
 	for file, line := range map[string][2]string{

@@ -20,6 +20,9 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
+// testSecret is a cluster secret.
+var testSecret = strings.Repeat("5e", 32)
+
 // composeService is a service in the output of docker compose config.
 type composeService struct {
 	Image       string
@@ -46,7 +49,11 @@ func composeServices(t *testing.T) map[string]composeService {
 		}
 	}
 	var config struct{ Services map[string]composeService }
-	must(t, json.Unmarshal([]byte(runBash(t, "files", command+" -f compose.yaml config --format json", "IMAGE=")), &config))
+	command += " -f compose.yaml config --format json"
+	if out := runBash(t, "files", "! "+command+" 2>&1", "CONCH_SECRET="); !strings.Contains(out, "put the cluster secret into") {
+		t.Errorf("without a secret, Compose printed %q, want it to ask for the cluster secret", out)
+	}
+	must(t, json.Unmarshal([]byte(runBash(t, "files", command, "IMAGE=", "CONCH_SECRET="+testSecret)), &config))
 	return config.Services
 }
 
@@ -87,6 +94,7 @@ func TestComposeClusterBecomesHealthy(t *testing.T) {
 	must(t, copyFile(binary, filepath.Join(root, "usr/bin/conch")))
 	script := "chmod 755 /usr/bin/conch; ip link set lo up; trap 'kill $nodes; wait' EXIT\n"
 	var healthChecks []string
+	var access string
 	for i, name := range slices.Sorted(maps.Keys(services)) {
 		s, address := services[name], fmt.Sprintf("127.0.0.%d", i+1)
 		relocate := strings.NewReplacer("0.0.0.0", address, s.Volumes[0].Target, "/volume-"+name)
@@ -98,12 +106,13 @@ func TestComposeClusterBecomesHealthy(t *testing.T) {
 		script += fmt.Sprintf("%s conch %s >&2 & nodes=\"$nodes $!\"\n", env, strings.Join(s.Command, " "))
 		healthChecks = append(healthChecks, env+" "+strings.Join(s.Healthcheck.Test[1:], " "))
 		if i == 0 {
+			access = env + " conch access app/web --hosts n2"
 			script += "if " + healthChecks[0] + "; then echo healthy without a quorum; exit 1; fi\n"
 		}
 	}
 	// The first service listens on 127.0.0.1, which is where the health check connects inside a container.
 	script += "timeout 120 sh -c 'until " + healthChecks[0] + "; do sleep 0.1; done'\n" +
-		"conch lock first --endpoints n2:7654 -- sh -c 'echo token $CONCH_TOKEN'"
+		"CONCH_URL=$(" + access + ") conch lock app/first -- sh -c 'echo token $CONCH_TOKEN'"
 	if out := runInRoot(t, root, script); !regexp.MustCompile(`token \d+\n`).MatchString(out) {
 		t.Errorf("the output lacks a token, want the cluster to grant a lock:\n%s", out)
 	}

@@ -24,6 +24,9 @@ import (
 // containerUID is the user that a container runs as. This user owns the data directory.
 const containerUID = 65532
 
+// imageConfig lets a command in docker exec find the node's Unix socket. CONCH_DATA_DIR would override a user's configuration file.
+const imageConfig = "data-dir = \"/data\"\n"
+
 // buildImageArchive builds an OCI image for each architecture, in one archive that `docker load`, `podman load` and
 // `skopeo copy oci-archive:` read.
 func buildImageArchive(r *artifacts) error {
@@ -134,7 +137,11 @@ func buildImage(p *builtBinary) (v1.Image, error) {
 	if err := writeCABundle(filepath.Join(p.dir, "authorities.pem")); err != nil {
 		return nil, err
 	}
+	if err := os.WriteFile(filepath.Join(p.dir, "image.toml"), []byte(imageConfig), 0o644); err != nil {
+		return nil, err
+	}
 	for _, file := range [][2]string{
+		{"image.toml", "etc/conch.toml"},
 		{"conch", "usr/bin/conch"}, {"NOTICE", "usr/share/doc/conch/NOTICE"}, {"authorities.pem", "etc/ssl/certs/ca-certificates.crt"},
 	} {
 		if err := addToTar(t, filepath.Join(p.dir, file[0]), file[1], p.commitTime); err != nil {

@@ -3,16 +3,15 @@
 package main
 
 import (
-	"bufio"
 	"crypto/x509"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 
 	"github.com/conch-lock/conch/testkit/testenv"
@@ -72,21 +71,27 @@ func TestContainerImageStartsNodeAsConfiguredUser(t *testing.T) {
 		t.Errorf("the image's CA file has %d bytes and no PEM certificate, read error %v, want certificates and no error", len(roots), err)
 	}
 
-	args := append(config.Config.Entrypoint, config.Config.Cmd...)
-	cmd := exec.Command("sh",
-		append([]string{"-c", `ip link set lo up && exec chroot --userspec="$0" "$@"`, config.Config.User, root}, args...)...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	var log strings.Builder
-	cmd.Stderr = &log
-	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	line, _ := bufio.NewReader(out).ReadString('\n')
-	_ = cmd.Process.Signal(syscall.SIGTERM) // it has ended if it was not ready
+	checkContainer(t, root, config.Config)
+}
+
+// checkContainer runs the image's command without a secret and with one, and then creates a URL as docker exec would.
+func checkContainer(t *testing.T, root string, config v1.Config) {
 	host, err := os.Hostname()
 	must(t, err)
-	if err := cmd.Wait(); err != nil || line != "ready "+host+":7654\n" {
-		t.Errorf("the container printed %q, exit error %v, want %q and no error:\n%s",
-			line, err, "ready "+host+":7654\n", log.String())
+	out := runBash(t, t.TempDir(), `unshare --net bash -ec '
+ip link set lo up
+inside="chroot --userspec=$OWNER $ROOT"
+$inside $COMMAND 2>&1 || echo "exit code $?"
+export CONCH_SECRET=$SECRET
+$inside $COMMAND 2>log & node=$!
+trap "kill $node; cat log; wait $node" EXIT
+timeout 60 sh -c "until $inside /usr/bin/conch status --check; do sleep 0.1; done"
+url=$($inside /usr/bin/conch access app/web --hosts 127.0.0.1)
+env -i CONCH_URL=$url "$ROOT/usr/bin/conch" lock app/first -- /bin/echo locked'`,
+		"OWNER="+config.User, "ROOT="+root, "SECRET="+testSecret, "COMMAND="+strings.Join(append(config.Entrypoint, config.Cmd...), " "))
+	for _, want := range []string{"--insecure", "\nexit code 64\n", "\nready " + host + ":7654\n", "\nlocked\n"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the container printed the following, want it to contain %q:\n%s", want, out)
+		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 	tier.Require(t, tier.Release, "runs dpkg")
 	testenv.RequireRoot(t, "it installs a package")
-	programs.Require(t, "dpkg")
+	programs.Require(t, "dpkg", "openssl")
 	root := scratchRoot(t)
 	content, err := os.ReadFile(filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"))
 	must(t, err)
@@ -38,8 +38,8 @@ func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 		return runInRoot(t, root, script)
 	}
 
-	if out := in("dpkg -i /conch.deb"); !strings.Contains(out, "systemctl enable --now conch") {
-		t.Errorf("dpkg -i printed %q, want the advice to run systemctl enable --now conch", out)
+	if out := in("dpkg -i /conch.deb"); !strings.Contains(out, "sudo conch init") {
+		t.Errorf("dpkg -i printed %q, want the advice to run sudo conch init", out)
 	}
 	in("test -s /usr/share/man/man1/conch-lock.1 && test -s /usr/share/doc/conch/NOTICE")
 	run := func(name string) string { // as systemd does
@@ -50,11 +50,14 @@ func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 	out := in(`
 ip link set lo up
 ip address add 10.0.0.1/32 dev lo
-echo 'listen-client = "10.0.0.1:7654"' >>/etc/conch.toml
+install -d /etc/conch
+openssl rand -hex 32 | install -m 600 -o conch /dev/stdin /etc/conch/secret
+printf '%s\n' 'listen-client = "10.0.0.1:7654"' 'secret-file = "/etc/conch/secret"' >>/etc/conch.toml
 ` + run("conch") + ` >/ready 2>/log &
 node=$!
 for i in $(seq 100); do test -s /ready && break; sleep 0.1; done
-conch lock once -- echo "locked with $(cat /ready)"
+for i in $(seq 100); do conch status --check && break; sleep 0.1; done
+CONCH_URL=$(conch access app/web) conch lock app/once -- echo "locked with $(cat /ready)"
 ` + unit("conch-backup", "Environment") + `
 ` + run("conch-backup") + ` >/saved 2>&1 &
 for i in $(seq 100); do test -s /saved && break; sleep 0.1; done
@@ -72,7 +75,7 @@ wait $! $node
 	); !strings.Contains(out, "The data in /var/lib/conch stays") {
 		t.Errorf("dpkg -r printed %q, want a notice that the data in /var/lib/conch stays", out)
 	}
-	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells")
+	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells && test -s /etc/conch/secret")
 }
 
 // runInRoot runs a script in a root file system. The script has its own network namespace, so that all ports are free.

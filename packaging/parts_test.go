@@ -43,14 +43,14 @@ func TestMakePackageSkipsOnlyPythonClientIfPythonIsMissing(t *testing.T) {
 func TestHelmRendersPackagedChart(t *testing.T) {
 	programs.Require(t, "helm")
 	dir, archive := packageParts(t).out, "conch-"+cli.Release+".tgz"
-	runBash(t, dir, "helm lint --strict "+archive)
-	manifest := runBash(t, dir, "helm template locks "+archive+" 2>/dev/null")
+	runBash(t, dir, "helm lint --strict --set secretName=conch "+archive)
+	manifest := runBash(t, dir, "helm template locks "+archive+" --set secretName=conch 2>/dev/null")
 	set := decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet)
 	checkRestricted(t, set)
 	if image := set.Spec.Template.Spec.Containers[0].Image; set.Name != "locks" || image != "conch:"+cli.Release {
 		t.Errorf("the Helm release has the StatefulSet %q with the image %q, want locks and conch:%s", set.Name, image, cli.Release)
 	}
-	manifest = runBash(t, dir, "helm template locks "+archive+" --set zones.enabled=true,zones.leader=eu-1a 2>/dev/null")
+	manifest = runBash(t, dir, "helm template locks "+archive+" --set secretName=conch,zones.enabled=true,zones.leader=eu-1a 2>/dev/null")
 	checkZones(t, decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet), "eu-1a")
 }
 

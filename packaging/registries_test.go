@@ -75,7 +75,7 @@ func TestPackagesPassChecksOfPublishingTools(t *testing.T) {
 	for program, script := range map[string]string{
 		"twine": `twine check --strict "$RELEASE"/conch_client-*`,
 		"npm":   `npm publish --dry-run --offline "$RELEASE"/conch-client-*.tgz`,
-		"helm":  `helm lint --strict "$RELEASE"/conch-[0-9]*.tgz`,
+		"helm":  `helm lint --strict --set secretName=conch "$RELEASE"/conch-[0-9]*.tgz`,
 	} {
 		t.Run(program, func(t *testing.T) {
 			release := buildTestRelease(t)

@@ -16,13 +16,6 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// nodeSettings is added to /etc/conch.toml. Its argument is the number of the machine.
-const nodeSettings = `name = "n%[1]d"
-listen-client = "10.0.0.%[1]d:7654"
-listen-peer = "10.0.0.%[1]d:7754"
-initial-cluster = "n1=10.0.0.1:7754,n2=10.0.0.2:7754,n3=10.0.0.3:7754"
-`
-
 // leaderProgram records when it starts and stops leading. Like a real service, it takes a moment to stop.
 const leaderProgram = `#!/bin/sh
 trap 'sleep 1; date +%s%N >/shared/stopped-$(hostname); exit' TERM
@@ -74,11 +67,15 @@ func installCluster(t *testing.T, machines []*machine) {
 	first, work := machines[0], t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	copyTo(t, packBinary(t, work, testVersion), filepath.Join(first.shared, "conch.deb"))
-	for i, m := range machines {
-		m.write(t, "/srv/settings", fmt.Sprintf(nodeSettings, i+1))
-		m.run(t, "dpkg -i /shared/conch.deb; cat /srv/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
+	const hosts = " 10.0.0.1 10.0.0.2 10.0.0.3"
+	first.run(t, "dpkg -i /shared/conch.deb; conch init"+hosts+"; cp /etc/conch/secret /shared")
+	for _, m := range machines[1:] {
+		m.run(t, "dpkg -i /shared/conch.deb; conch join"+hosts+" </shared/secret")
 	}
 	first.await(t, "conch status --check")
+	for _, m := range machines {
+		m.run(t, "umask 077; echo CONCH_URL=$(conch access jobs --role client) >/etc/conch-cron.env")
+	}
 }
 
 // packBinary builds a Debian package around the binary in dir, from the files in the working directory, and returns its path.
@@ -97,6 +94,7 @@ func rebootLeader(t *testing.T, leader, standby *machine) {
 	for _, m := range []*machine{leader, standby} {
 		m.write(t, "/srv/app", leaderProgram)
 		m.write(t, "/etc/systemd/system/app.service", firstExample(t, "docs/jobs.md", "ini"))
+		m.write(t, "/etc/systemd/system/app.service.d/url.conf", "[Service]\nEnvironmentFile=/etc/conch-cron.env\n")
 		m.run(t, "systemctl enable --now app")
 		m.await(t, "test -s /shared/started-m1")
 	}

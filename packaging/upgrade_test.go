@@ -21,17 +21,9 @@ func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
 	tier.Require(t, tier.Release, "builds a release")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg")
-	old := released.Newest()
-	binary, source := old.NeedProgram(t), old.NeedSource(t)
 	root := scratchRoot(t)
 	copyTo(t, filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))
-
-	// The package as it was: its own files and description, around its program.
-	work := t.TempDir()
-	copyTo(t, binary, filepath.Join(work, "conch"))
-	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
-	t.Chdir(filepath.Join(source, "packaging"))
-	copyTo(t, packBinary(t, work, "0.0.0-20261219120000-"+(old.Commit + "00000")[:12]), filepath.Join(root, "old.deb"))
+	copyTo(t, packReleasedBinary(t), filepath.Join(root, "old.deb"))
 
 	const node = `
 ip link set lo up
@@ -64,6 +56,17 @@ ls /etc/conch.toml*`)
 			t.Errorf("the commands after the upgrade printed the following, want it to contain %q:\n%s", want, out)
 		}
 	}
+}
+
+// packReleasedBinary builds the Debian package of the previous release, with that release's units and scripts, and returns its path.
+// It leaves the test in the release's source directory.
+func packReleasedBinary(t *testing.T) string {
+	t.Helper()
+	old, work := released.Newest(), t.TempDir()
+	copyTo(t, old.NeedProgram(t), filepath.Join(work, "conch"))
+	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
+	t.Chdir(filepath.Join(old.NeedSource(t), "packaging"))
+	return packBinary(t, work, "0.0.0-20261219120000-"+(old.Commit + "00000")[:12])
 }
 
 func copyTo(t *testing.T, from, to string) {

@@ -49,7 +49,8 @@ func TestWorkflowPublishesImageAndChartThatUsesIt(t *testing.T) {
 	}
 
 	w.runJob(t, "chart")
-	if manifest := w.run(t, t.TempDir(), "helm template locks --version "+testVersion+" "+chart); !strings.Contains(manifest, image) {
+	manifest := w.run(t, t.TempDir(), "helm template locks --set secretName=conch --version "+testVersion+" "+chart)
+	if !strings.Contains(manifest, image) {
 		t.Errorf("the published chart renders\n%s\nwant the image %s", manifest, image)
 	}
 }

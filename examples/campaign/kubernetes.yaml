@@ -1,6 +1,5 @@
 # This manifest runs three members of the service.
-# It needs the setup of docs/kubernetes.md, "Authenticate pods". For a cluster without TLS and authentication, remove
-# serviceAccountName, the volume conch, CONCH_CACERT and CONCH_CREDENTIAL_FILE.
+# It needs the Secret conch-app of docs/kubernetes.md, "Give pods access".
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,7 +12,6 @@ spec:
     metadata:
       labels: {app: campaign}
     spec:
-      serviceAccountName: app
       automountServiceAccountToken: false # the election needs nothing of Kubernetes
       enableServiceLinks: false # the Service conch would set CONCH_PORT and others
       securityContext:
@@ -32,9 +30,9 @@ spec:
           # On SIGTERM the primary resigns. The TTL counts only when its machine dies.
           args: [serve, "--name=$(POD_NAME)", "--listen=[$(POD_IP)]:8080", --ttl=10s]
           env:
-            - {name: CONCH_ENDPOINTS, value: "conch:7654"}
-            - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
-            - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
+            - name: CONCH_URL
+              valueFrom:
+                secretKeyRef: {name: conch-app, key: url}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
@@ -52,14 +50,6 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
-      volumes:
-        - name: conch
-          projected:
-            sources:
-              - serviceAccountToken: {audience: conch, path: token}
-              - configMap: {name: conch-ca}
 ---
 # POST /number reaches any member, which passes it on to the primary.
 apiVersion: v1

@@ -22,12 +22,13 @@ const (
 
 func TestHelmRendersDefaultChartAsManifest(t *testing.T) {
 	programs.Require(t, "helm")
-	runBash(t, chartDir, "helm lint --strict .")
+	runBash(t, chartDir, "helm lint --strict --set secretName=conch .")
 	const file = "../files/kubernetes/conch.yaml"
 	// The manifest must fit any namespace.
 	helmOnly := regexp.MustCompile(`(?m)\A---\n|^(# Source: .*|  namespace: .*|)\n`)
-	want := "# This is the output of the Helm chart with its default values; see docs/kubernetes.md. It has no TLS.\n" +
-		helmOnly.ReplaceAllString(runBash(t, chartDir, "helm template conch ."), "")
+	want := "# This is the output of the Helm chart with secretName=conch; see docs/kubernetes.md. Create that Secret first:\n" +
+		"#   openssl rand -hex 32 | kubectl create secret generic conch --from-file secret=/dev/stdin\n" +
+		helmOnly.ReplaceAllString(runBash(t, chartDir, "helm template conch . --set secretName=conch"), "")
 	if *update {
 		must(t, os.WriteFile(file, []byte(want), 0o644))
 	}
@@ -49,7 +50,24 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"fullnameOverride=other": {"Service/other-nodes.spec.selector.app=other", "!Service/locks", "!ServiceAccount/locks"},
 		"quota=1GiB":             {chartContainer + ".env[CONCH_QUOTA].value=1GiB"},
 		"minReadySeconds=60":     {"StatefulSet/locks.spec.minReadySeconds=60"},
+		"insecure=true":          {chartContainer + ".env[CONCH_INSECURE].value=true", "!" + chartContainer + ".readinessProbe.httpGet.scheme"},
+		"insecure=false,secretName=mine": {
+			chartPod + ".spec.volumes[cluster-secret].secret.secretName=mine", chartContainer + ".readinessProbe.httpGet.scheme=HTTPS",
+			chartContainer + ".env[CONCH_SECRET_FILE].value=/etc/conch/cluster/secret",
+			chartContainer + ".env[CONCH_HOSTS].value=locks.$(NAMESPACE).svc", "!" + chartContainer + ".env[CONCH_INSECURE]",
+			"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]", "!" + chartContainer + ".ports[metrics]", "!" + chartPod + ".metadata.annotations",
+		},
+		"secretName=mine,metrics.enabled=true": {
+			chartContainer + ".env[CONCH_LISTEN_METRICS]", chartPod + ".metadata.annotations.prometheus.io/port=7854",
+		},
+		"secretName=mine,podMonitor.enabled=true":   {chartContainer + ".env[CONCH_LISTEN_METRICS]", chartContainer + ".ports[metrics]"},
+		"tls.secretName=cert,metrics.enabled=false": {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
+		"secretName=mine,backup.every=1h,backup.secretName=access": {
+			backupContainer + ".env[CONCH_URL].valueFrom.secretKeyRef.name=access", "!" + backupContainer + ".env[CONCH_ENDPOINTS]",
+			"!" + backupPod + ".spec.volumes[credential]", "!" + backupPod + ".spec.volumes[cluster-secret]",
+		},
 		"tls.secretName=cert": {
+			chartContainer + ".env[CONCH_LISTEN_METRICS]",
 			chartContainer + ".env[CONCH_ADVERTISE_PEER].value=$(CONCH_NAME).locks-nodes.$(NAMESPACE).svc:7754",
 			chartContainer + ".livenessProbe.httpGet.scheme=HTTPS", chartPod + ".spec.volumes[node-certificate].secret.secretName=cert",
 		},
@@ -92,7 +110,7 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 			"!PersistentVolumeClaim/", "!" + chartPod + ".spec.volumes",
 		},
 	} {
-		fields := renderFields(t, chartDir, "--set", settings)
+		fields := renderFields(t, chartDir, "--set", "insecure=true", "--set", settings)
 		for _, want := range wants {
 			prefix, absent := strings.CutPrefix(want, "!")
 			if got := fields.withPrefix(prefix); (len(got) == 0) != absent {
@@ -104,7 +122,7 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 
 func TestChartAcceptsNumbersAndEmptyValuesFromFile(t *testing.T) {
 	programs.Require(t, "helm")
-	const values = `{"quota": 1073741824, "podLabels": {"cost": 12345678, "removed": null},
+	const values = `{"insecure": true, "quota": 1073741824, "podLabels": {"cost": 12345678, "removed": null},
 "zones": false, "scheme": "", "env": "", "imagePullSecrets": {}, "volumes": {}, "volumeMounts": {}}`
 	manifest := runBash(t, chartDir, "helm template locks . -f - <<<'"+values+"'")
 	for text, want := range map[string]bool{`value: "1073741824"`: true, `cost: "12345678"`: true, "removed:": false} {
@@ -117,7 +135,8 @@ func TestChartAcceptsNumbersAndEmptyValuesFromFile(t *testing.T) {
 // Kubernetes expands only the references to earlier variables.
 func TestReplacedVariablesFollowThoseThatTheyReferTo(t *testing.T) {
 	programs.Require(t, "helm")
-	manifest := runBash(t, chartDir, "helm template locks . --set 'env[0].name=ZONE,env[1].name=CONCH_ALLOW_HOST,env[2].name=NAMESPACE'")
+	const settings = "insecure=true,env[0].name=ZONE,env[1].name=CONCH_ALLOW_HOST,env[2].name=NAMESPACE"
+	manifest := runBash(t, chartDir, "helm template locks . --set '"+settings+"'")
 	got := regexp.MustCompile(`(?m)(ZONE|ALLOW_HOST|NAMESPACE|ADVERTISE_CLIENT)$`).FindAllString(manifest, -1)
 	if want := []string{"NAMESPACE", "ADVERTISE_CLIENT", "ZONE", "ALLOW_HOST"}; !slices.Equal(got, want) {
 		t.Errorf("the variables have the order %q, want %q", got, want)
@@ -126,16 +145,22 @@ func TestReplacedVariablesFollowThoseThatTheyReferTo(t *testing.T) {
 
 func TestChartReportsWrongValues(t *testing.T) {
 	programs.Require(t, "helm")
-	const install = "KUBECONFIG=/dev/null helm install locks . --dry-run=client"
+	const install = "KUBECONFIG=/dev/null helm install locks . --dry-run=client --set secretName=conch"
 	if out := runBash(t, chartDir, install); strings.Contains(out, "WARNING") {
-		t.Errorf("with the default values, Helm printed\n%s\nwant no warning", out)
+		t.Errorf("with only a secret, Helm printed\n%s\nwant no warning", out)
 	}
 	for settings, want := range map[string]string{
-		"replicaCount=5,tls.enabled=true":       "have no effect: replicaCount, tls.enabled",
-		"tolerations=infra":                     "/tolerations",
-		"backup.url=s3://a/file":                "/backup/url",
-		"backup.every=1h,scheme=HTTPS":          "backup.every requires tls.secretName",
-		"backup.every=1h,backup.secretName=a":   "backup.secretName requires tls.secretName",
+		"replicaCount=5,tls.enabled=true":               "have no effect: replicaCount, tls.enabled",
+		"tolerations=infra":                             "/tolerations",
+		"backup.url=s3://a/file":                        "/backup/url",
+		"backup.every=1h,scheme=HTTPS":                  "backup.every requires tls.secretName",
+		"secretName=":                                   "openssl rand -hex 32 | kubectl -n default create secret generic conch",
+		"insecure=true":                                 "WARNING: insecure is true",
+		"backup.every=1h":                               "backup.every requires backup.secretName",
+		"podMonitor.enabled=true,metrics.enabled=false": "podMonitor.enabled requires metrics.enabled=true",
+
+		"secretName=,insecure=true,backup.every=1h,backup.secretName=a": "backup.secretName requires secretName or tls.secretName",
+
 		"backup.serviceAccount.annotations.a=b": "requires backup.serviceAccount.create=true",
 		"zones.leader=east":                     "zones.leader requires zones.enabled=true",
 	} {

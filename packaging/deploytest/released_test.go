@@ -95,15 +95,21 @@ func TestChartUpgradesInstallationsOfReleasedChart(t *testing.T) {
 	upgrades := map[string]string{"upgrade": "../files/chart", "upgrade --reuse-values": reusing}
 
 	for upgrade, chart := range upgrades {
-		t.Run("defaults/"+upgrade, func(t *testing.T) { checkStableFields(t, "locks", oldDefault, renderFields(t, chart)) })
+		t.Run("defaults/"+upgrade, func(t *testing.T) {
+			checkStableFields(t, "locks", oldDefault, renderFields(t, chart, "--set", "insecure=true"))
+		})
 	}
 	for installation, values := range parseCustomValues(t, old) {
 		file := writeValues(t, values)
 		oldCustom := renderFields(t, old, "--values", file)
 		name, _ := values["fullnameOverride"].(string)
+		flags := []string{"--values", file}
+		if values["tls"] == nil && values["scheme"] == nil {
+			flags = append(flags, "--set", "insecure=true") // Only an installation without TLS has an upgrade step.
+		}
 		for upgrade, chart := range upgrades {
 			t.Run(installation+"/"+upgrade, func(t *testing.T) {
-				current := renderFields(t, chart, "--values", file)
+				current := renderFields(t, chart, flags...)
 				checkStableFields(t, cmp.Or(name, "locks"), oldCustom, current)
 				checkSameEffect(t, oldDefault, oldCustom, current)
 			})

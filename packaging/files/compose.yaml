@@ -1,6 +1,10 @@
-# Three nodes on one machine: docker compose -f compose.yaml up --wait
+# Three nodes on one machine, with TLS and authentication. In the directory of this file, run:
+#
+#   (umask 077 && echo "CONCH_SECRET=$(openssl rand -hex 32)" >>.env)
+#   docker compose up --wait
+#   docker compose exec n1 conch access app/web --hosts 127.0.0.1:7654,127.0.0.1:7655,127.0.0.1:7656
+#
 # Clients on the machine connect to 127.0.0.1:7654, :7655 and :7656. Other containers connect to n1:7654, n2:7654 and n3:7654.
-# Authentication is disabled, so the ports are published on loopback only.
 name: conch
 
 x-node: &node
@@ -16,6 +20,7 @@ x-node: &node
     start_period: 30s
 
 x-environment: &environment
+  CONCH_SECRET: ${CONCH_SECRET:?put the cluster secret into the file .env, as the top of compose.yaml shows}
   CONCH_DATA_DIR: /data/node
   CONCH_LISTEN_CLIENT: 0.0.0.0:7654
   CONCH_LISTEN_PEER: 0.0.0.0:7754

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The data stays: it may be the last copy of what the cluster knows.
+# The data and the cluster secret stay, because they may be the last copies.
 set -e
 
 if [ -d /run/systemd/system ]; then
@@ -12,6 +12,9 @@ purge)
 remove | 0)
 	if [ -d /var/lib/conch ]; then
 		echo "The data in /var/lib/conch stays. Delete it when this node is not needed again."
+	fi
+	if [ -e /etc/conch/secret ]; then
+		echo "The cluster secret in /etc/conch/secret stays. It gives full access to the cluster, so delete it with the data."
 	fi
 	;;
 esac

@@ -8,13 +8,18 @@ imagePullSecrets: []
 fullnameOverride: ""
 # Number of nodes. Three tolerate one failure, and five tolerate two.
 replicas: 3
-# Pause between two pods of a rollout, in which a large fleet of clients reconnects.
+# Pause between two pods of a rollout, in which a large fleet of clients reconnects. It works only on Kubernetes 1.34 and later.
 minReadySeconds: 0
 
+# One of secretName, tls.secretName and insecure is required.
+# A Secret with the cluster secret under the key "secret", which enables TLS and authentication. Create it with:
+#   openssl rand -hex 32 | kubectl create secret generic conch --from-file secret=/dev/stdin
+secretName: ""
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt, which enables TLS. For a release named conch, the certificate needs the names conch,
-  # conch.NAMESPACE.svc and *.conch-nodes.NAMESPACE.svc. A cluster that was installed without this value also needs *.conch-nodes
+  # A Secret with your own tls.crt, tls.key and ca.crt. docs/certificates.md lists the names that the certificate needs.
   secretName: ""
+# Allows nodes without TLS or authentication. Every client that reaches such a node can read all data and break every lock.
+insecure: false
 
 # The volume of each node. An empty storageClass selects the default class.
 storage: 20Gi
@@ -43,7 +48,11 @@ podAnnotations: {}
 # Fields that replace those of the default, which has runAsUser and fsGroup 65532. The value "" removes a field.
 podSecurityContext: {}
 
-# A PodMonitor for the Prometheus Operator. The pods always have the prometheus.io annotations.
+metrics:
+  # Serve metrics on port 7854, without TLS or a credential, and give the pods the prometheus.io annotations.
+  # The default is false with secretName, unless podMonitor is enabled. In all other cases, the default is true.
+  enabled: null
+# A PodMonitor for the Prometheus Operator, which scrapes port 7854.
 podMonitor:
   enabled: false
   labels: {}
@@ -55,7 +64,8 @@ backup:
   # An s3://BUCKET/PREFIX/ for the backups. Without it, they go to a volume of the size in storage.
   url: ""
   storage: 100Gi
-  # A Secret with an access token under the key "token". It is required once authentication is enabled.
+  # A Secret with the output of conch access under the key "url", or with tls.secretName, an access token under the key "token".
+  # It is required once authentication is enabled.
   secretName: ""
   # Environment variables, such as the credentials for S3.
   env: []

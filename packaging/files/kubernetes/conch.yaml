@@ -1,4 +1,5 @@
-# This is the output of the Helm chart with its default values; see docs/kubernetes.md. It has no TLS.
+# This is the output of the Helm chart with secretName=conch; see docs/kubernetes.md. Create that Secret first:
+#   openssl rand -hex 32 | kubectl create secret generic conch --from-file secret=/dev/stdin
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -104,9 +105,6 @@ spec:
         app.kubernetes.io/component: server
         app.kubernetes.io/instance: conch
         app.kubernetes.io/name: conch
-      annotations:
-        prometheus.io/port: "7854"
-        prometheus.io/scrape: "true"
     spec:
       serviceAccountName: conch
       terminationGracePeriodSeconds: 30
@@ -148,31 +146,32 @@ spec:
               value: 0.0.0.0:7654
             - name: CONCH_LISTEN_PEER
               value: 0.0.0.0:7754
-            - name: CONCH_LISTEN_METRICS
-              value: 0.0.0.0:7854
             - name: CONCH_ADVERTISE_CLIENT
               value: $(CONCH_NAME).conch-nodes.$(NAMESPACE).svc:7654
             - name: CONCH_ALLOW_HOST
               value: conch,conch.$(NAMESPACE),conch.*.svc,conch.*.svc.cluster.local
+            - name: CONCH_HOSTS
+              value: conch.$(NAMESPACE).svc
             - name: CONCH_ADVERTISE_PEER
               value: $(CONCH_NAME).conch-nodes:7754
             - name: CONCH_INITIAL_CLUSTER
               value: conch-0=conch-0.conch-nodes:7754,conch-1=conch-1.conch-nodes:7754,conch-2=conch-2.conch-nodes:7754
+            - name: CONCH_SECRET_FILE
+              value: /etc/conch/cluster/secret
           ports:
             - {name: client, containerPort: 7654}
             - {name: nodes, containerPort: 7754}
-            - {name: metrics, containerPort: 7854}
           # A pod becomes ready when its replicas of all cells have caught up, so rollouts and evictions wait for that.
           readinessProbe:
-            httpGet: {path: /readyz, port: client}
+            httpGet: {path: /readyz, port: client, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 3
           startupProbe: # reading a large state can take minutes
-            httpGet: {path: /healthz, port: client}
+            httpGet: {path: /healthz, port: client, scheme: HTTPS}
             periodSeconds: 2
             failureThreshold: 300
           livenessProbe:
-            httpGet: {path: /healthz, port: client}
+            httpGet: {path: /healthz, port: client, scheme: HTTPS}
             periodSeconds: 10
             failureThreshold: 6
           resources:
@@ -183,6 +182,14 @@ spec:
               memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: cluster-secret, mountPath: /etc/conch/cluster, readOnly: true}
+      volumes:
+        - name: cluster-secret
+          secret:
+            items:
+            - key: secret
+              path: secret
+            secretName: conch
   volumeClaimTemplates:
     - apiVersion: v1 # Kubernetes adds apiVersion and kind, which Argo CD would report as a difference
       kind: PersistentVolumeClaim

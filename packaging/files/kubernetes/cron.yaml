@@ -1,6 +1,5 @@
 # This manifest runs cron jobs on two replicas.
-# It needs the setup of docs/kubernetes.md, "Authenticate pods". For a cluster without TLS and authentication, remove
-# serviceAccountName, the volume conch, CONCH_CACERT and CONCH_CREDENTIAL_FILE.
+# It needs the Secret conch-app of docs/kubernetes.md, "Give pods access".
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -24,7 +23,6 @@ spec:
       labels: {app: cron}
     spec:
       terminationGracePeriodSeconds: 660 # longer than the longest job, which a rollout lets finish
-      serviceAccountName: app
       automountServiceAccountToken: false
       enableServiceLinks: false # the Service conch would set CONCH_PORT and others
       securityContext:
@@ -43,20 +41,14 @@ spec:
           image: app
           command: [conch, cron, /etc/conch/crontab]
           env:
-            - {name: CONCH_ENDPOINTS, value: "conch:7654"}
-            - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
-            - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
+            - name: CONCH_URL
+              valueFrom:
+                secretKeyRef: {name: conch-app, key: url}
           volumeMounts: # without subPath, so that an edit of the ConfigMap reaches the running pods
-            - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
             - {name: crontab, mountPath: /etc/conch, readOnly: true}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
       volumes:
-        - name: conch
-          projected:
-            sources:
-              - serviceAccountToken: {audience: conch, path: token}
-              - configMap: {name: conch-ca}
         - name: crontab
           configMap: {name: cron}

@@ -1,6 +1,5 @@
 # This manifest runs a command under a lock. If the lock is lost, the command is stopped, and Kubernetes retries the Job.
-# It needs the setup of docs/kubernetes.md, "Authenticate pods". For a cluster without TLS and authentication, remove
-# serviceAccountName, the volume conch, CONCH_CACERT and CONCH_CREDENTIAL_FILE.
+# It needs the Secret conch-app of docs/kubernetes.md, "Give pods access".
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -9,7 +8,6 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      serviceAccountName: app
       automountServiceAccountToken: false
       enableServiceLinks: false # the Service conch would set CONCH_PORT and others
       securityContext:
@@ -22,17 +20,9 @@ spec:
           image: app
           command: [conch, lock, app/migrate, --, /app/migrate]
           env:
-            - {name: CONCH_ENDPOINTS, value: "conch:7654"}
-            - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
-            - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
-          volumeMounts:
-            - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
+            - name: CONCH_URL
+              valueFrom:
+                secretKeyRef: {name: conch-app, key: url}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
-      volumes:
-        - name: conch
-          projected:
-            sources:
-              - serviceAccountToken: {audience: conch, path: token}
-              - configMap: {name: conch-ca}

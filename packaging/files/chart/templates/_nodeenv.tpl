@@ -11,10 +11,13 @@
 - {name: CONCH_DATA_DIR, value: /data/node}
 - {name: CONCH_LISTEN_CLIENT, value: "0.0.0.0:7654"}
 - {name: CONCH_LISTEN_PEER, value: "0.0.0.0:7754"}
-- {name: CONCH_LISTEN_METRICS, value: "0.0.0.0:7854"} # needs no credential
+{{- if include "conch.servesMetrics" . }}
+- {name: CONCH_LISTEN_METRICS, value: "0.0.0.0:7854"}
+{{- end }}
 - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).{{ $name }}-nodes.$(NAMESPACE).svc:7654"}
 # The names of the Service {{ $name }}, for GET and for the web UI.
 - {name: CONCH_ALLOW_HOST, value: "{{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.*.svc,{{ $name }}.*.svc.cluster.local"}
+- {name: CONCH_HOSTS, value: "{{ $name }}.$(NAMESPACE).svc"} # for conch access
 - {name: CONCH_ADVERTISE_PEER, value: "$(CONCH_NAME).{{ $domain }}:7754"}
 {{- $peers := list }}
 {{- range until (int .Values.replicas) }}{{ $peers = append $peers (printf "%s-%d=%s-%d.%s:7754" $name . $name . $domain) }}{{ end }}
@@ -29,6 +32,12 @@
 {{- end }}
 {{- with .Values.quota }}
 - {name: CONCH_QUOTA, value: {{ include "conch.string" . | quote }}}
+{{- end }}
+{{- if .Values.insecure }}
+- {name: CONCH_INSECURE, value: "true"}
+{{- end }}
+{{- if .Values.secretName }}
+- {name: CONCH_SECRET_FILE, value: /etc/conch/cluster/secret}
 {{- end }}
 {{- if (.Values.tls).secretName }}
 - {name: CONCH_CERT, value: /etc/conch/tls/tls.crt}

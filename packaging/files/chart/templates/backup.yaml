@@ -1,10 +1,19 @@
+{{- /* conch.backupUsesURL is empty unless backup.secretName has a CONCH_URL instead of an access token. */ -}}
+{{- define "conch.backupUsesURL" -}}
+{{ if and .Values.secretName .Values.backup.secretName (not (.Values.tls).secretName) }}true{{ end }}
+{{- end -}}
+
 {{- define "conch.backupEnv" -}}
+{{- if include "conch.backupUsesURL" . -}}
+- {name: CONCH_URL, valueFrom: {secretKeyRef: {name: {{ quote .Values.backup.secretName }}, key: url}}}
+{{- else -}}
 - {name: CONCH_ENDPOINTS, value: "{{ include "conch.name" . }}.{{ .Release.Namespace }}.svc:7654"}
 {{- if (.Values.tls).secretName }}
 - {name: CONCH_CACERT, value: /etc/conch/tls/ca.crt}
 {{- end }}
 {{- if .Values.backup.secretName }}
 - {name: CONCH_CREDENTIAL_FILE, value: /etc/conch/credential/token}
+{{- end }}
 {{- end }}
 {{ include "conch.s3Env" .Values.backup }}
 {{- end -}}
@@ -25,8 +34,12 @@
 {{- $name := print (include "conch.name" .) "-backup" -}}
 {{- $tls := (.Values.tls).secretName -}}
 {{- if and (eq .Values.scheme "HTTPS") (not $tls) }}{{ fail "with TLS, backup.every requires tls.secretName" }}{{ end -}}
-{{- if and $backup.secretName (not $tls) (not (toJson $backup.env | contains "CONCH_INSECURE")) -}}
-  {{- fail "backup.secretName requires tls.secretName; to send the token in plain text, set CONCH_INSECURE=true in backup.env" -}}
+{{- $tokenSecret := and (not (include "conch.backupUsesURL" .)) $backup.secretName -}}
+{{- if and .Values.secretName (not $backup.secretName) (not .Values.insecure) -}}
+  {{- fail "backup.every requires backup.secretName; see \"Back up\" in docs/kubernetes.md" -}}
+{{- end -}}
+{{- if and $tokenSecret (not $tls) (not (toJson $backup.env | contains "CONCH_INSECURE")) -}}
+  {{- fail "backup.secretName requires secretName or tls.secretName; for plain text, set CONCH_INSECURE=true in backup.env" -}}
 {{- end -}}
 # The pod keeps running between backups, so that it retries a failed backup, and kubectl exec can list and verify the files.
 apiVersion: apps/v1
@@ -74,7 +87,7 @@ spec:
             {{- if $tls }}
             - {name: ca, mountPath: /etc/conch/tls, readOnly: true}
             {{- end }}
-            {{- if $backup.secretName }}
+            {{- if $tokenSecret }}
             - {name: credential, mountPath: /etc/conch/credential, readOnly: true}
             {{- end }}
             {{- if $backup.caSecretName }}
@@ -87,7 +100,7 @@ spec:
         {{- with $tls }}
         - {name: ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
-        {{- with $backup.secretName }}
+        {{- with $tokenSecret }}
         - {name: credential, secret: {secretName: {{ quote . }}}}
         {{- end }}
         {{- with $backup.caSecretName }}

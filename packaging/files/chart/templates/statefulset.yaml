@@ -2,10 +2,12 @@
 {{- $zones := .Values.zones | default dict -}}
 {{- $single := eq (int .Values.replicas) 1 -}}
 {{- $scheme := "" -}}
-{{- if or (.Values.tls).secretName (eq .Values.scheme "HTTPS") }}{{ $scheme = ", scheme: HTTPS" }}{{ end -}}
+{{- if include "conch.usesTLS" . }}{{ $scheme = ", scheme: HTTPS" }}{{ end -}}
+{{- $metrics := include "conch.servesMetrics" . -}}
 {{- /* The pod of a restore can read the backups. Several pods could not share their volume. */ -}}
 {{- $backup := and .Values.maintenance $single .Values.backup | default dict -}}
 {{- if and $zones.leader (not $zones.enabled) }}{{ fail "zones.leader requires zones.enabled=true" }}{{ end -}}
+{{- include "conch.rejectOpenCluster" . -}}
 {{- include "conch.rejectRename" . -}}
 {{- include "conch.rejectScalingToOne" . -}}
 apiVersion: apps/v1
@@ -26,9 +28,11 @@ spec:
     metadata:
       labels:
         {{- include "conch.podLabels" (list . "server") | nindent 8 }}
+      {{- $scrape := and $metrics (dict "prometheus.io/scrape" true "prometheus.io/port" 7854) | default dict }}
+      {{- if or $scrape .Values.podAnnotations }}
       annotations:
-        {{- $scrape := dict "prometheus.io/scrape" true "prometheus.io/port" 7854 }}
         {{- include "conch.strings" (list $scrape .Values.podAnnotations) | nindent 8 }}
+      {{- end }}
     spec:
       serviceAccountName: {{ $name }}{{ if ($backup.serviceAccount).create }}-backup{{ end }}
       terminationGracePeriodSeconds: {{ if .Values.maintenance }}1{{ else }}30{{ end }}
@@ -65,7 +69,9 @@ spec:
           ports:
             - {name: client, containerPort: 7654}
             - {name: nodes, containerPort: 7754}
+            {{- if $metrics }}
             - {name: metrics, containerPort: 7854}
+            {{- end }}
           # A pod becomes ready when its replicas of all cells have caught up, so rollouts and evictions wait for that.
           readinessProbe:
             httpGet: {path: /readyz, port: client{{ $scheme }}}
@@ -86,6 +92,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- $volumes := .Values.volumes | default list }}
+            {{- with .Values.secretName }}
+            {{- $items := list (dict "key" "secret" "path" "secret") }}
+            {{- $volumes = append $volumes (dict "name" "cluster-secret" "secret" (dict "secretName" . "items" $items)) }}
+            - {name: cluster-secret, mountPath: /etc/conch/cluster, readOnly: true}
+            {{- end }}
             {{- with (.Values.tls).secretName }}
             {{- $volumes = append $volumes (dict "name" "node-certificate" "secret" (dict "secretName" .)) }}
             - {name: node-certificate, mountPath: /etc/conch/tls, readOnly: true}

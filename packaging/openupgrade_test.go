@@ -1,0 +1,109 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
+)
+
+// openNodeSettings is added to /etc/conch.toml. Its argument is the number of the machine.
+const openNodeSettings = `name = "n%[1]d"
+listen-client = "10.0.0.%[1]d:7654"
+listen-peer = "10.0.0.%[1]d:7754"
+initial-cluster = "n1=10.0.0.1:7754,n2=10.0.0.2:7754,n3=10.0.0.3:7754"
+`
+
+// upgradeSteps are drop-ins that keep a node open, one for each machine. The running node has none of these settings.
+var upgradeSteps = []string{
+	"[Service]\nEnvironment=CONCH_INSECURE=true\n",
+	"[Unit]\nAfter=time-sync.target\n[Service]\nEnvironmentFile=/etc/default/conch",
+	"[Service]\nExecStart=\nExecStart=conch serve \\\n  --config /etc/conch.toml --insecure\n",
+}
+
+// TestPackageUpgradeOfOpenClusterKeepsLocks upgrades a cluster that has no TLS and no authentication, while a client on a fourth
+// machine holds a lock.
+func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
+	tier.Require(t, tier.Release, "boots containers")
+	testenv.RequireRoot(t, "it boots containers")
+	work := t.TempDir()
+	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
+	newPackage := packBinary(t, work, testVersion)
+	oldPackage := packReleasedBinary(t)
+
+	t.Run("with the upgrade step", func(t *testing.T) {
+		nodes, client := startOpenCluster(t, oldPackage, newPackage)
+		for i, m := range nodes {
+			m.write(t, "/etc/default/conch", "CONCH_INSECURE=true\n")
+			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[i])
+			if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
+				t.Fatalf("the upgrade with the drop-in %q printed\n%s\nwant a restart without a warning", upgradeSteps[i], out)
+			}
+			m.await(t, "conch status --check")
+		}
+		checkLockIsStillHeld(t, client)
+	})
+	t.Run("without the upgrade step", func(t *testing.T) {
+		nodes, client := startOpenCluster(t, oldPackage, newPackage)
+		for _, m := range nodes {
+			before := mainPID(t, m, "conch")
+			out := m.run(t, "dpkg -i /shared/new.deb")
+			t.Log(out)
+			for _, want := range []string{"--insecure", "the node was not restarted", "Environment=CONCH_INSECURE=true"} {
+				if !strings.Contains(out, want) {
+					t.Errorf("the upgrade printed\n%s\nwant it to contain %q", out, want)
+				}
+			}
+			m.expect(t, "systemctl show --value --property MainPID conch", before)
+			m.expect(t, "systemctl list-units --all --no-legend 'conch-upgrade*'", "")
+		}
+		checkLockIsStillHeld(t, client)
+
+		for _, m := range nodes { // The operator follows the package's advice.
+			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[0])
+			m.run(t, "systemctl daemon-reload; systemctl restart conch")
+			m.await(t, "conch status --check")
+		}
+		checkLockIsStillHeld(t, client)
+	})
+}
+
+// startOpenCluster starts three nodes and a lock holder from the old package. The new package is in /shared/new.deb.
+func startOpenCluster(t *testing.T, oldPackage, newPackage string) (nodes []*machine, client *machine) {
+	machines := bootMachines(t, 4)
+	nodes, client = machines[:3], machines[3]
+	copyTo(t, oldPackage, filepath.Join(client.shared, "old.deb"))
+	copyTo(t, newPackage, filepath.Join(client.shared, "new.deb"))
+	for i, m := range nodes {
+		m.write(t, "/srv/settings", fmt.Sprintf(openNodeSettings, i+1))
+		m.run(t, "dpkg -i /shared/old.deb; cat /srv/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
+	}
+	nodes[0].await(t, "conch status --check")
+	client.write(t, "/srv/hold", "#!/bin/sh\nwhile echo $CONCH_TOKEN >>/srv/seconds; do sleep 1; done\n")
+	client.run(t, "dpkg -i /shared/old.deb; systemd-run --unit app conch lock held "+openEndpoints+" -- /srv/hold")
+	client.await(t, "test -s /srv/seconds")
+	return nodes, client
+}
+
+const openEndpoints = "--endpoints 10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654"
+
+// runsInstalledBinary reports whether the node's process was started from the current /usr/bin/conch.
+func runsInstalledBinary(t *testing.T, m *machine) bool {
+	t.Helper()
+	return m.run(t, "readlink /proc/"+mainPID(t, m, "conch")+"/exe") == "/usr/bin/conch"
+}
+
+// checkLockIsStillHeld checks that the holder's command outlives a whole TTL, and that the cluster agrees and grants other locks.
+func checkLockIsStillHeld(t *testing.T, client *machine) {
+	t.Helper()
+	client.run(t, ": >/srv/seconds")
+	client.await(t, "test $(wc -l </srv/seconds) -gt 11 || ! systemctl is-active app")
+	client.expect(t, "systemctl is-active app", "active")
+	client.run(t, "conch locks show held "+openEndpoints+" | grep $(head -n 1 /srv/seconds)")
+	client.expect(t, "conch lock other "+openEndpoints+" -- echo locked", "locked")
+}
