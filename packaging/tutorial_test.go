@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,7 +23,7 @@ const tutorialPage = "docs/tutorial.md"
 const tutorialTimeout = 150 * time.Second
 
 // TestTutorialCommandsWorkAsPrinted runs the commands of the tutorial as they are printed, as an ordinary user on three machines
-// with systemd, sudo and SSH. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
+// with systemd and sudo. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
 func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 	tier.Require(t, tier.Full, "boots containers, and waits for a job that is due every minute")
 	testenv.RequireRoot(t, "it boots containers")
@@ -37,9 +38,12 @@ func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
 			switch manner {
 			case "", "until the output matches":
 				r.follow(t, m, block, manner != "")
-			case "in a new terminal":
-				m.run(t, "runuser reader --command ': >/home/reader/.variables'")
-				r.follow(t, m, block, false)
+			case "which shows the secret":
+				r.secret = regexp.MustCompile(`\b[0-9a-f]{64}\b`).FindString(r.followOnTerminal(t, m, block))
+			case "which asks for the secret":
+				if out := r.followOnTerminal(t, m, block); strings.Contains(out, r.secret) {
+					t.Errorf("%s shows the pasted secret, want it hidden:\n%s", m.name, out)
+				}
 			case "which crashes":
 				crashed = m
 				r.crash(t, m, block)
@@ -89,19 +93,13 @@ func prepareTutorialMachines(t *testing.T, machines []*machine) {
 	// The machines cannot reach a mirror, so this machine downloads the packages that they lack.
 	runBash(t, first.shared, `mkdir -p packages/partial
 apt-get install --yes --download-only --no-install-recommends -o Dir::State::status="$ROOT/var/lib/dpkg/status" \
-	-o Dir::Cache::archives="$PWD/packages" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= openssh-server sudo`, "ROOT="+first.root)
+	-o Dir::Cache::archives="$PWD/packages" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= sudo`, "ROOT="+first.root)
 	for _, m := range machines {
 		m.run(t, `echo "127.0.1.1 $(hostname)" >>/etc/hosts
 DEBIAN_FRONTEND=noninteractive dpkg -i /shared/packages/*.deb
-systemctl start ssh
 useradd --create-home --shell /bin/bash reader
 echo 'reader ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/reader
-test -e /shared/key || ssh-keygen -q -t ed25519 -N '' -f /shared/key
 cd /home/reader
-mkdir .ssh
-cp /shared/key .ssh/id_ed25519
-cp /shared/key.pub .ssh/authorized_keys
-echo 'StrictHostKeyChecking accept-new' >.ssh/config
 cp /shared/conch_*.deb .
 touch .variables
 chown -R reader: .`)
@@ -109,7 +107,10 @@ chown -R reader: .`)
 }
 
 // reader is a user who has a terminal on each of the machines n1, n2 and n3.
-type reader struct{ machines []*machine }
+type reader struct {
+	machines []*machine
+	secret   string // the cluster secret, once conch init has shown it
+}
 
 // enter runs commands in the terminal on a machine. Exported variables last from one call to the next.
 func (*reader) enter(t *testing.T, m *machine, commands string) (string, error) {
@@ -125,8 +126,7 @@ func (r *reader) machinesAt(t *testing.T, place string) []*machine {
 		return []*machine{r.jobMachine(t)}
 	}
 	machines, ok := map[string][]*machine{
-		"on each machine": r.machines, "on n2 and n3": r.machines[1:],
-		"on n1": r.machines[:1], "on n2": r.machines[1:2], "on n3": r.machines[2:],
+		"on each machine": r.machines, "on n2 and n3": r.machines[1:], "on n1": r.machines[:1],
 	}[place]
 	if !ok {
 		t.Fatalf("%s has a code block marked %q, want a location that machinesAt knows, such as \"on n1\"", tutorialPage, place)
@@ -149,6 +149,24 @@ func (r *reader) follow(t *testing.T, m *machine, block docexamples.Example, rep
 				tutorialPage, block.Line, m.name, err, missing, out)
 		}
 	}
+}
+
+// followOnTerminal runs a block on a pseudo-terminal, and returns its output. Once the reader knows the secret, the reader pastes it at
+// the prompt.
+func (r *reader) followOnTerminal(t *testing.T, m *machine, block docexamples.Example) string {
+	t.Helper()
+	m.write(t, "/home/reader/.block", block.Text)
+	paste := "true"
+	if r.secret != "" {
+		paste = "until grep -qsE 'secret:|^Script done' .screen; do sleep 0.5; done; echo " + r.secret
+	}
+	out, err := r.enter(t, m, "rm -f .screen; { "+paste+"; until grep -qs '^Script done' .screen; do sleep 0.2; done; } |\n"+
+		"script --flush --return --command 'bash -e .block' .screen")
+	t.Logf("line %d on %s:\n%s", block.Line, m.name, out)
+	if missing := block.Missing(out); err != nil || missing != "" {
+		t.Fatalf("the block at %s:%d: error %v, missing output line %q, want neither", tutorialPage, block.Line, err, missing)
+	}
+	return out
 }
 
 // crash runs a block that must end the machine.
@@ -224,19 +242,18 @@ func (r *reader) checkExecutions(t *testing.T) {
 	}
 }
 
-// checkAccess checks that only the job's token gives access to the job's locks, and that it gives no other access.
+// checkAccess checks that only a URL gives access to the job's locks, and that the job's URL gives no other access.
 func (r *reader) checkAccess(t *testing.T) {
 	t.Helper()
-	if out, err := r.enter(t, r.machines[0], "conch jobs ls --credential-file viewer.token"); !strings.Contains(out, "demo/report") {
-		t.Errorf("conch jobs ls with the browser's token printed %q, error %v, want the job", out, err)
-	}
-	const withToken = "conch --credential-file /etc/conch/cron.token "
+	const withURL = "set -a; . /etc/conch-cron.env; "
 	m := r.machines[1]
-	m.expect(t, withToken+"lock demo/other -- echo locked", "locked")
+	m.expect(t, withURL+"conch lock demo/other -- echo locked", "locked")
+	m.expect(t, "stat -c %a /etc/conch-cron.env /etc/conch/secret", "600\n600")
 	for _, c := range []struct{ command, want string }{
-		{withToken + "lock other -- true", `may not acquire the lock "other", only locks that start with "demo/"`},
-		{"conch lock demo/other -- true", "anonymous cannot open a session"},
-		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "if the node uses TLS, set --cacert"},
+		{withURL + "conch lock other -- true", `may not acquire the lock "other", only locks that start with "demo/"`},
+		{withURL + "CONCH_URL=$(echo $CONCH_URL | sed 's/:[^:]*@/@/') conch lock demo/other -- true", "anonymous cannot open a session"},
+		{"runuser reader --command 'conch lock demo/other -- true'", "CONCH_URL"},
+		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "TLS"},
 	} {
 		if out, err := m.try(c.command); err == nil || !strings.Contains(out, c.want) {
 			t.Errorf("%s printed %q, error %v, want it to fail and print %q", c.command, out, err, c.want)

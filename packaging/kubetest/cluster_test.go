@@ -69,7 +69,7 @@ func startKubernetes(t testing.TB, images ...image) *kubernetes {
 	for _, name := range []string{"packaging", "examples"} {
 		must(t, os.Symlink(absolute(t, "../../"+name), filepath.Join(k.dir, name)))
 	}
-	must(t, os.WriteFile(filepath.Join(k.dir, "functions"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(k.dir, "functions"), []byte(`admin() { kubectl exec -i conch-0 -- conch "$@"; }`), 0o600))
 
 	var stderr strings.Builder
 	cmd := exec.Command(absolute(t, "cluster.sh"))
@@ -130,8 +130,14 @@ func (k *kubernetes) expect(t testing.TB, script, want string) {
 	}
 }
 
+// createNamespace creates and selects the namespace of the page.
+func (k *kubernetes) createNamespace(t testing.TB) {
+	k.run(t, "kubectl create namespace locks; kubectl config set-context --current --namespace locks")
+}
+
 // createCertificate writes ca.crt, tls.key and tls.crt. The certificate has no subject, as is the default of cert-manager.
-func (k *kubernetes) createCertificate(t testing.TB, names string) {
+func (k *kubernetes) createCertificate(t testing.TB) {
+	const names = "DNS:*.conch-nodes.locks.svc,DNS:conch,DNS:conch.locks.svc,DNS:localhost,IP:127.0.0.1,DNS:*.conch-nodes"
 	k.run(t, `key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
 openssl req -x509 $key -keyout ca.key -out ca.crt -subj /CN=ca -days 300
 openssl req -new $key -keyout tls.key -subj / | openssl x509 -req -CA ca.crt -CAkey ca.key -days 90 -out tls.crt \

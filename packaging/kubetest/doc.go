@@ -1,7 +1,8 @@
 // Package kubetest runs the commands of docs/kubernetes.md on real kubelets, while a pod holds and takes locks.
 //
-// The full tier adds an upgrade from 1.3.0, one replica, the deletion of all pods, members without pods, the loss of a Kubernetes
-// node, and the plain manifests. It also tests placement, scraping by Prometheus, a restore from S3, and adding TLS to a running cluster.
+// The full tier adds upgrades from the previous release, one replica, the deletion of all pods, members without pods, the loss of a
+// Kubernetes node, and the plain manifests. It also tests placement, scraping by Prometheus, a restore from S3, a certificate of the
+// user's own, and securing an open cluster.
 //
 // cluster.sh starts a real control plane, kube-proxy, CoreDNS with a cache of 30 s, and three kubelets with containerd, and enforces
 // the restricted Pod Security Standard. The cluster has its own network, mount, PID and cgroup namespaces, and no route out. It cannot

@@ -3,65 +3,29 @@
 package kubetest
 
 import (
-	"path/filepath"
 	"testing"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
 const upgrade = `helm upgrade conch "$CHART" --reuse-values `
 
-// installWithOldValues installs a secure cluster with the values in testdata/old-values.yaml, and starts the holders.
-func installWithOldValues(t testing.TB, k *kubernetes, arguments string) *holders {
-	k.createCertificate(t, certificateNames+",DNS:*.conch-nodes")
-	k.run(t, `kubectl create namespace locks
-kubectl config set-context --current --namespace locks
-kubectl create secret generic conch-tls --from-file tls.crt --from-file tls.key --from-file ca.crt
-helm install conch --wait -f packaging/kubetest/testdata/old-values.yaml `+arguments+`
-kubectl exec conch-0 -- conch --cert= --key= auth enable >admin.token`)
-	k.run(t, `admin() { kubectl exec -i conch-0 -- conch --credential-file /dev/stdin "$@" <admin.token; }`)
-	k.await(t, "admin status --check")
-	k.follow(t, "Authenticate pods")
-	return startHolders(t, k)
-}
-
-func TestUpgradeFromReleasedChartKeepsLocks(t *testing.T) {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
-	requireMachine(t)
-	old := released.Newest()
-	k := startKubernetes(t, append(baseImages(t), conchImage("old", old.NeedProgram(t)))...)
-	k.env = append(k.env, "OLD_CHART="+filepath.Join(old.NeedSource(t), "packaging/files/chart"))
-	h := installWithOldValues(t, k, `"$OLD_CHART" --set image=conch:old`)
-
-	const rename = "! " + upgrade + "--set fullnameOverride=other"
-	k.expect(t, rename, "cannot rename the StatefulSet conch")
-	k.follow(t, "Restart and upgrade")
-	h.checkUndisturbed(t)
-	k.expect(t, rename, "cannot rename the StatefulSet conch")
-
-	k.run(t, `helm upgrade conch "$CHART" --set tls.secretName=conch-tls --wait`)
-	k.expect(t, "admin members ls", "conch-0.conch-nodes:7754")
-	h.checkUndisturbed(t)
-}
+const createSecret = "openssl rand -hex 32 | kubectl create secret generic conch --from-file secret=/dev/stdin\n"
 
 // TestFaults grows a cluster from one replica, and then causes one fault after another.
 func TestFaults(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, baseImages(t)...)
-	h := installWithOldValues(t, k, `"$CHART" --set replicas=1`)
+	k.createNamespace(t)
+	k.run(t, createSecret+`helm install conch "$CHART" --wait --set secretName=conch,replicas=1`)
+	h := startHolders(t, k, withNewURL)
 	k.run(t, upgrade+"--set replicas=3 --wait")
 	k.await(t, "admin status --check | grep '3 of 3 nodes healthy'")
 	h.checkUndisturbed(t)
 
 	t.Run("scaling to one replica is rejected", func(t *testing.T) {
 		k.expect(t, "! "+upgrade+"--set replicas=1", "cannot scale down to one replica")
-	})
-	t.Run("lost admin token", func(t *testing.T) {
-		k.run(t, "rm admin.token")
-		k.follow(t, "Replace a lost admin token")
-		h.checkUndisturbed(t)
 	})
 	t.Run("all pods deleted", func(t *testing.T) {
 		k.run(t, "kubectl delete pods -l app=conch")
@@ -101,7 +65,7 @@ func TestPlainManifestsRestoreAndScale(t *testing.T) {
 	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, baseImages(t)...)
-	k.run(t, `conch() { kubectl exec -i conch-0 -- conch "$@"; }
+	k.run(t, createSecret+`conch() { kubectl exec -i conch-0 -- conch "$@"; }
 kubectl apply -f packaging/files/kubernetes/conch.yaml
 kubectl rollout status statefulset conch
 conch kv put state saved
@@ -124,7 +88,8 @@ kubectl rollout undo statefulset conch`)
 func BenchmarkRestart(b *testing.B) {
 	requireMachine(b)
 	k := startKubernetes(b, baseImages(b)...)
-	h := installWithOldValues(b, k, `"$CHART"`)
+	installWithCertificate(b, k, `"$CHART" --set tls.secretName=conch-tls`)
+	h := enableAuthentication(b, k)
 	b.Run("rolling", func(b *testing.B) {
 		for b.Loop() {
 			k.run(b, "kubectl rollout restart statefulset conch; kubectl rollout status statefulset conch")

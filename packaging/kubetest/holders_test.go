@@ -16,13 +16,22 @@ type holders struct {
 	lastWrite time.Time
 }
 
-// startHolders starts the pod beside conch-0. It needs the page's section "Authenticate pods".
-func startHolders(t testing.TB, k *kubernetes) *holders { return startEditedHolders(t, k, "") }
+// These variables of the holders name the Service, the service account's token, and the files in the Secret client-files.
+const (
+	viaService       = "CONCH_ENDPOINTS=conch:7654"
+	withAccountToken = "CONCH_CREDENTIAL_FILE=/var/run/secrets/conch/token"
+	withAccessToken  = "CONCH_CREDENTIAL_FILE=/var/run/secrets/conch/app.token"
+	withCA           = "CONCH_CACERT=/var/run/secrets/conch/ca.crt"
+	withNewURL       = "CONCH_URL=$(admin access app/web)"
+)
 
-// startEditedHolders is like startHolders, but first applies a sed script to the manifest.
-func startEditedHolders(t testing.TB, k *kubernetes, script string) *holders {
-	k.run(t, `node=$(kubectl get pod conch-0 -o 'jsonpath={.spec.nodeName}')
-sed "s/NODE/$node/;`+script+`" packaging/kubetest/testdata/holders.yaml | kubectl create -f -
+// startHolders starts the pod beside conch-0, in place of an earlier one. The shell expands the variables.
+func startHolders(t testing.TB, k *kubernetes, variables ...string) *holders {
+	k.run(t, `kubectl delete --ignore-not-found pod/holders secret/holders
+kubectl get serviceaccount app || kubectl create serviceaccount app
+kubectl create secret generic holders --from-literal `+strings.Join(variables, " --from-literal ")+`
+node=$(kubectl get pod conch-0 -o 'jsonpath={.spec.nodeName}')
+sed "s/NODE/$node/" packaging/kubetest/testdata/holders.yaml | kubectl create -f -
 kubectl wait --for condition=Ready --timeout 2m pod/holders`)
 	h := &holders{k: k}
 	h.checkSafe(t)

@@ -12,14 +12,14 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// certificateNames are the names that the page lists for a new cluster.
-const certificateNames = "DNS:*.conch-nodes.locks.svc,DNS:conch,DNS:conch.locks.svc,DNS:localhost,IP:127.0.0.1"
-
 // readPage returns the code blocks of docs/kubernetes.md by heading.
-func readPage(t testing.TB) map[string][]docexamples.Example {
+func readPage(t testing.TB) map[string][]docexamples.Example { return readBlocks(t, "kubernetes.md") }
+
+// readBlocks returns the code blocks of a page by heading. Blocks before the first section are not supported.
+func readBlocks(t testing.TB, name string) map[string][]docexamples.Example {
 	pages, err := docexamples.Pages("../../docs")
 	must(t, err)
-	page := pages[slices.IndexFunc(pages, func(p docexamples.Page) bool { return p.Name == "kubernetes.md" })]
+	page := pages[slices.IndexFunc(pages, func(p docexamples.Page) bool { return p.Name == name })]
 	lines, sections := strings.Split(page.Text, "\n"), map[string][]docexamples.Example{}
 	for _, block := range page.Examples {
 		i := block.Line - 1
@@ -54,7 +54,6 @@ func TestPageWorksAsPrinted(t *testing.T) {
 	tier.Require(t, tier.Release, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, append(baseImages(t), campaignImage(t))...)
-	k.createCertificate(t, certificateNames)
 	remaining := readPage(t)
 	section := func(heading string, check func(t *testing.T)) {
 		delete(remaining, heading)
@@ -70,12 +69,17 @@ func TestPageWorksAsPrinted(t *testing.T) {
 	}
 
 	var h *holders
-	section("Install", func(t *testing.T) { checkInstallation(t, k) })
-	section("Run administrative commands", func(t *testing.T) { k.run(t, "admin hash; admin kv put state saved") })
-	section("Authenticate pods", func(t *testing.T) {
-		h = startHolders(t, k)
+	section("Install", func(t *testing.T) {
+		checkInstallation(t, k)
+		k.run(t, "admin kv put state saved")
+	})
+	section("Give pods access", func(t *testing.T) {
+		k.expect(t, "kubectl get secret conch-app -o 'jsonpath={.data.url}' | base64 -d | cut -d @ -f 2", "conch.locks.svc")
+	})
+	section("Use service account tokens", func(t *testing.T) {
+		h = startHolders(t, k, "CONCH_URL=$(kubectl get configmap conch -o 'jsonpath={.data.CONCH_URL}')", withAccountToken)
 		k.expect(t, `pods=$(echo conch-{0,1,2}.conch-nodes.locks.svc:7654 | tr ' ' ,)
-kubectl exec holders -- sh -c "CONCH_ENDPOINTS=$pods conch lock app/listed -- sh -c 'echo granted'"`, "granted")
+kubectl exec holders -- sh -c "CONCH_URL=$(admin access app/web --hosts $pods) conch lock app/listed -- sh -c 'echo granted'"`, "granted")
 	})
 	section("k3s, RKE2 and Talos", func(t *testing.T) {
 		k.run(t, "kubectl delete clusterrolebinding issuer-discovery") // From here on, a node with a new volume needs its token.
@@ -124,12 +128,12 @@ kubectl exec holders -- sh -c "CONCH_ENDPOINTS=$pods conch lock app/listed -- sh
 	}
 }
 
-// checkInstallation checks that the client port requires TLS and a credential, and that the annotations lead to the metrics.
+// checkInstallation checks that the client port requires TLS and a credential, and that the metrics port is closed.
 func checkInstallation(t *testing.T, k *kubernetes) {
-	k.expect(t, `curl -sS --retry 5 --retry-connrefused --cacert ca.crt --connect-to ::conch.locks.svc.cluster.local: \
-	https://conch:7654/locks/a/history`, "PERMISSION_DENIED")
-	k.expect(t, `target=$(kubectl get pod conch-0 -o 'jsonpath={.status.podIP}:{.metadata.annotations.prometheus\.io/port}')
-curl -sS "$target/metrics"`, "conch_raft_has_leader")
+	k.expect(t, `admin certs ca >ca.crt
+curl -sS --retry 5 --retry-connrefused --cacert ca.crt --connect-to ::conch.locks.svc.cluster.local: \
+	https://conch.locks.svc:7654/locks/a/history`, "PERMISSION_DENIED")
+	k.expect(t, `curl -s "$(kubectl get pod conch-0 -o 'jsonpath={.status.podIP}'):7854/metrics" || echo "exit code $?"`, "exit code 7")
 }
 
 // checkCampaign checks that every request to the Service reaches the leader, also after all pods were replaced.

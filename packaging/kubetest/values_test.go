@@ -3,7 +3,6 @@
 package kubetest
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -18,13 +17,11 @@ func TestValuesTakeEffect(t *testing.T) {
 	programs.Require(t, "prometheus-kubernetes", "minio")
 	k := startKubernetes(t, baseImages(t)...)
 	k.env = append(k.env, "PROMETHEUS="+programs.Path(t, "prometheus-kubernetes"))
-	k.run(t, `kubectl create namespace locks
-kubectl config set-context --current --namespace locks
-kubectl label node node2 node3 pool=locks
+	k.createNamespace(t)
+	k.run(t, `kubectl label node node2 node3 pool=locks
 kubectl taint node node2 node3 dedicated=locks:NoSchedule
 kubectl create priorityclass locks --value 1000
-helm install conch "$CHART" --wait -f packaging/kubetest/testdata/placement.yaml
-admin() { kubectl exec -i conch-0 -- conch "$@"; }`)
+helm install conch "$CHART" --wait --set insecure=true -f packaging/kubetest/testdata/placement.yaml`)
 
 	t.Run("placement", func(t *testing.T) {
 		got := k.run(t, `kubectl get pods -o 'jsonpath={range .items[*]}{.spec.nodeName}/{.spec.priority}{"\n"}{end}' | sort -u`)
@@ -42,7 +39,6 @@ done
 kill $!`)
 	})
 	t.Run("restore from S3", func(t *testing.T) { checkRestoreFromS3(t, k) })
-	t.Run("adding TLS", func(t *testing.T) { checkAddingTLS(t, k) })
 }
 
 func checkRestoreFromS3(t *testing.T, k *kubernetes) {
@@ -59,30 +55,14 @@ admin kv put state saved`)
 	k.expect(t, "admin kv get state", "saved")
 }
 
-// checkAddingTLS makes the three restarts of docs/security.md. The holders change to TLS after the first restart.
-func checkAddingTLS(t *testing.T, k *kubernetes) {
-	restartWith := func(h *holders, variables ...string) {
-		var env []string
-		for _, name := range variables {
-			env = append(env, fmt.Sprintf(`{"name": %q, "value": "true"}`, name))
-		}
-		k.run(t, upgrade+"--wait --set tls.secretName=conch-tls --set-json 'env=["+strings.Join(env, ",")+"]'")
-		h.checkUndisturbed(t)
-	}
-	k.createCertificate(t, certificateNames+",DNS:*.conch-nodes")
-	k.run(t, `kubectl create secret generic conch-tls --from-file tls.crt --from-file tls.key --from-file ca.crt
-kubectl create serviceaccount app
-kubectl create configmap conch-ca --from-file ca.crt`)
-	k.await(t, "kubectl rollout status statefulset conch && admin status --check")
-
-	h := startEditedHolders(t, k, "/CONCH_CREDENTIAL_FILE/d; /CONCH_CACERT/d")
-	restartWith(h, "CONCH_ACCEPT_PLAIN_CLIENTS", "CONCH_ACCEPT_PLAIN_PEERS", "CONCH_DIAL_PLAIN_PEERS")
-	k.run(t, "kubectl delete pod holders")
-	h = startEditedHolders(t, k, "/CONCH_CREDENTIAL_FILE/d")
-	restartWith(h, "CONCH_ACCEPT_PLAIN_CLIENTS", "CONCH_ACCEPT_PLAIN_PEERS")
-	restartWith(h)
-
-	const request = "curl -fsS --cacert ca.crt --connect-to ::conch.locks.svc.cluster.local: "
-	k.run(t, request+"https://conch:7654/readyz")
-	k.run(t, "! "+request+"http://conch:7654/readyz")
+// TestOwnCertificateWorksAsPrinted follows "On Kubernetes" in docs/certificates.md.
+func TestOwnCertificateWorksAsPrinted(t *testing.T) {
+	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	requireMachine(t)
+	k := startKubernetes(t, baseImages(t)...)
+	k.createNamespace(t)
+	k.createCertificate(t)
+	k.run(t, readBlocks(t, "certificates.md")["On Kubernetes"][0].Text)
+	k.run(t, "kubectl create secret generic client-files --from-file ca.crt")
+	startHolders(t, k, withNewURL, withCA).checkUndisturbed(t)
 }

@@ -133,7 +133,7 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 			endpoint := subnets[i].rewriteAddresses(defaultEndpoint)
 			env := []string{
 				"PATH=" + dir + ":" + os.Getenv("PATH"), "PYTHONPATH=" + clients + "/python", "PYTHONDONTWRITEBYTECODE=1",
-				"CONCH_ENDPOINTS=" + endpoint, "CONCH_LISTEN=" + endpoint, "CONCH_TIMEOUT=1m",
+				"CONCH_TIMEOUT=1m",
 			}
 			begin, all := "set -e", ""
 			for _, s := range steps[i] {
@@ -151,7 +151,11 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 					programs.Require(t, program)
 				}
 			}
-			if !strings.Contains(all, "conch dev") {
+			createsCluster := strings.Contains(all, "conch init")
+			if !createsCluster {
+				env = append(env, "CONCH_ENDPOINTS="+endpoint, "CONCH_LISTEN="+endpoint)
+			}
+			if !createsCluster && !strings.Contains(all, "conch dev") {
 				begin += "\ntouch ready\nconch dev --nodes 1 >ready &\nuntil grep -q ready ready; do sleep 0.02; done"
 			}
 			runInShell(t, t.TempDir(), env, begin, steps[i])

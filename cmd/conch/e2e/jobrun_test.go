@@ -179,7 +179,7 @@ func TestJobsRunAndPauseNameMissingPermissionAndWorkWithDocumentedRole(t *testin
 	s := newRequestScene(t)
 	s.expect("conch auth enable --now --out admin", 0, "")
 	s.env = append(s.env, "CONCH_CREDENTIAL_FILE="+filepath.Join(s.dir, "admin"))
-	s.expect("set -e\n"+exampleWith(t, "docs/security.md", "role set on-call")+`
+	s.expect("set -e\n"+exampleWith(t, "docs/security.md", "grant add on-call")+`
 		conch auth grant add client shop/cron --under shop
 		conch auth credential create shop/cron --out cron
 		conch auth credential create people/ann --out ann

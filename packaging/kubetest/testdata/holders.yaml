@@ -17,10 +17,7 @@ spec:
     - name: holders
       image: app
       command: [sh, /app/holders.sh]
-      env:
-        - {name: CONCH_ENDPOINTS, value: "conch:7654"}
-        - {name: CONCH_CACERT, value: /var/run/secrets/conch/ca.crt}
-        - {name: CONCH_CREDENTIAL_FILE, value: /var/run/secrets/conch/token}
+      envFrom: [{secretRef: {name: holders}}]
       volumeMounts:
         - {name: conch, mountPath: /var/run/secrets/conch, readOnly: true}
       securityContext:
@@ -31,4 +28,4 @@ spec:
       projected:
         sources:
           - serviceAccountToken: {audience: conch, path: token}
-          - configMap: {name: conch-ca}
+          - secret: {name: client-files, optional: true}

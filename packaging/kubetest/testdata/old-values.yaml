@@ -1,4 +1,4 @@
-# TLS as the chart of 1.3.0 configures it.
+# TLS through env, without tls.secretName.
 scheme: HTTPS
 env:
   - {name: CONCH_CERT, value: /tls/tls.crt}
