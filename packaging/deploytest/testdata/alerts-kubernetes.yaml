@@ -120,7 +120,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, job: pods, namespace: test, app: jobs, instance: c}
-            exp_annotations: {summary: "Node c rejects scrapes, so its alerts cannot fire: give Prometheus an access token with the reader role."}
+            exp_annotations: {summary: "Node c rejects scrapes, so its alerts cannot fire: give Prometheus an access token with the monitor role."}
 
   - name: no pod has ever started
     interval: 1m

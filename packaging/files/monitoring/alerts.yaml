@@ -72,7 +72,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} rejects scrapes, so its alerts cannot fire: give Prometheus an access token with the reader role."
+          summary: "Node {{ $labels.instance }} rejects scrapes, so its alerts cannot fire: give Prometheus an access token with the monitor role."
       - alert: ConchNodeDown # Another pod may have taken over the node's IP address, so the address alone does not identify the node.
         expr: up == 0 and on (job, namespace, kubernetes_namespace, app, pod, instance) last_over_time(conch_node_info[1w])
         for: 1m
