@@ -50,12 +50,15 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"fullnameOverride=other": {"Service/other-nodes.spec.selector.app=other", "!Service/locks", "!ServiceAccount/locks"},
 		"quota=1GiB":             {chartContainer + ".env[CONCH_QUOTA].value=1GiB"},
 		"minReadySeconds=60":     {"StatefulSet/locks.spec.minReadySeconds=60"},
-		"insecure=true":          {chartContainer + ".env[CONCH_INSECURE].value=true", "!" + chartContainer + ".readinessProbe.httpGet.scheme"},
+		"insecure=true": {
+			chartContainer + ".env[CONCH_INSECURE].value=true", "!" + chartContainer + ".readinessProbe.httpGet.scheme",
+		},
 		"insecure=false,secretName=mine": {
 			chartPod + ".spec.volumes[cluster-secret].secret.secretName=mine", chartContainer + ".readinessProbe.httpGet.scheme=HTTPS",
 			chartContainer + ".env[CONCH_SECRET_FILE].value=/etc/conch/cluster/secret",
 			chartContainer + ".env[CONCH_HOSTS].value=locks.$(NAMESPACE).svc", "!" + chartContainer + ".env[CONCH_INSECURE]",
-			"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]", "!" + chartContainer + ".ports[metrics]", "!" + chartPod + ".metadata.annotations",
+			"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]", "!" + chartContainer + ".ports[metrics]",
+			"!" + chartPod + ".metadata.annotations",
 		},
 		"secretName=mine,metrics.enabled=true": {
 			chartContainer + ".env[CONCH_LISTEN_METRICS]", chartPod + ".metadata.annotations.prometheus.io/port=7854",
