@@ -3452,9 +3452,10 @@ class _Session(_Task):
             self._on_claim_state(event.get("granted") or event["leads"])
 
     def on_session_end(self, event: _Message) -> None:
-        by_operator = event.get("reason") == "END_ENDED"
-        why = re.sub(r"^session \d+", "its session", event["message"]) if by_operator else "the cluster has ended the session"
-        self._hold.end("SESSION_OVER", why)
+        if event.get("reason") == "END_ENDED":  # by an operator
+            self._hold.end("SESSION_OVER", re.sub(r"^session \d+", "its session", event["message"]))
+        elif self._hold.is_live():  # a missed deadline knows the cause of an expiry, such as a stall
+            self._hold.end("SESSION_OVER", "the cluster has ended the session")
 
     def _on_claim_error(self, error: ConchError) -> None:
         hold = self._hold

@@ -45,6 +45,43 @@ asyncio.run(main())
     assert relay.accepted == 1
 
 
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_idle_waiters_watches_and_semaphore_holders_cost_only_keep_alives(name):
+    """The relay needs three threads, so the client's threads are those beyond them."""
+    python(COUNTERS + f"""
+from relay import Relay
+conch._router._STANDBY_DELAY = 600  # a standby belongs to the client, whatever the number of waiters
+
+async def main():
+    relay, responses = Relay(), []
+    relay.on_response = lambda response: responses.extend(response.keys() - {{"id"}})
+    client = conch.AsyncClient(relay.endpoint)
+    holder, permit = client.lock("{name}", ttl=3), client.lock("{name}/semaphore", capacity=2, ttl=3)
+    assert await holder.acquire() and await permit.acquire()
+    waiters = [asyncio.ensure_future(client.lock("{name}", ttl=3).acquire()) for _ in range(100)]
+    watches = [client.watch(f"{name}/{{i}}") for i in range(50)]
+    assert [await watch.__anext__() for watch in watches] == [None] * 50
+    while responses.count("watch") < 50 or responses.count("openSession") < 102:
+        await asyncio.sleep(0.01)
+    assert shown("{name}")["waiterCount"] == 100
+
+    relay.operations.clear()
+    responses.clear()
+    for _ in range(5):
+        cli("lock", "{name}/semaphore", "--permits", 1, "--capacity", 2, "--", "true")
+    until(lambda: relay.operations.count("keepAlive") >= 6)
+    assert set(relay.operations) == {{"keepAlive", "whoAmI"}} and set(responses) == {{"alive", "whoAmI"}}, (relay.operations, responses)
+    assert relay.operations.count("whoAmI") <= relay.operations.count("keepAlive") + 1
+    assert relay.accepted == 1 and threads() - 3 == 2
+    assert permit.locked() and not any(waiter.done() for waiter in waiters)
+    await client.close()
+    await asyncio.gather(*waiters, return_exceptions=True)
+
+asyncio.run(main())
+""")
+
+
 def test_holds_need_no_garbage_collector(name):
     python(COUNTERS + f"""
 async def main():

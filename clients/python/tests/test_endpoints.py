@@ -5,6 +5,7 @@ import os
 import socket
 import ssl
 import threading
+from pathlib import Path
 
 import conch
 import pytest
@@ -158,6 +159,24 @@ def test_a_renewed_client_certificate_is_used(name, tls_relay, tmp_path):
             (tmp_path / f"n3.{suffix}").replace(tmp_path / f"n2.{suffix}")
         until(lambda: client.get(name) or tls_relay.accepted > 1)
         assert serial_number() != first
+
+
+@pytest.mark.parametrize("fault", ["empty", "missing", "another directory"])
+def test_a_holder_reconnects_while_its_files_are_unusable(name, tls_relay, tmp_path, monkeypatch, fault):
+    files = {"CONCH_CREDENTIAL_FILE": "token", "CONCH_CACERT": "nodes-ca.pem", "CONCH_CERT": "n2.pem", "CONCH_KEY": "n2.key"}
+    monkeypatch.chdir(tmp_path)
+    Path("token").write_text("conch_token")
+    for variable, file in files.items():
+        monkeypatch.setenv(variable, file)
+    sent = []
+    tls_relay.on_request = lambda operation, fields: operation == "hello" and sent.append(fields.get("credential"))
+    damage = {"empty": lambda file: Path(file).write_text(""), "missing": os.remove, "another directory": lambda _: os.chdir("/")}[fault]
+    with conch.Client(tls_relay.endpoint) as client, client.lock(name) as lock:
+        for file in files.values():
+            damage(file)
+        tls_relay.disconnect()
+        lock.put(name, "written")
+    assert sent == ["conch_token"] * 2
 
 
 @pytest.mark.slow

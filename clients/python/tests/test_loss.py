@@ -4,6 +4,8 @@ import asyncio
 import ctypes
 import logging
 import queue
+import signal
+import subprocess
 import sys
 import threading
 import time
@@ -12,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import conch
 import pytest
 from relay import DROP
-from support import TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, until
+from support import PACKAGE, TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, until
 
 
 def depose(leader):
@@ -244,6 +246,27 @@ def test_a_loss_names_its_cause(name, relay, relayed):
         lock.wait_lost(TIMEOUT)
     with pytest.raises(conch.Lost, match="because it was stalled for"), conch.lock(name + "/stall", ttl=1):
         ctypes.PyDLL(None).sleep(2)  # PyDLL keeps the interpreter's lock
+
+
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_stall_that_outlasts_the_session_is_still_the_cause(name):
+    script = f"""
+import conch, sys
+with conch.lock("{name}", ttl=2, lock_delay=0, on_lost=print) as lock:
+    print("held")
+    sys.stdin.read()
+"""
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+    with subprocess.Popen([sys.executable, "-Buc", script], cwd=PACKAGE.parent, text=True, **pipes) as holder:
+        assert holder.stdout.readline() == "held\n"
+        holder.send_signal(signal.SIGSTOP)
+        try:
+            until(lambda: free(name))
+        finally:
+            holder.send_signal(signal.SIGCONT)
+        assert "because it was stalled for" in holder.stdout.readline()
+        holder.communicate(timeout=TIMEOUT)
 
 
 @pytest.mark.slow
