@@ -348,6 +348,7 @@ def _forked() -> ConchError:
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
+_wakes = _unpatched("_thread", "_local")()  # has the batch of a thread that is inside one
 
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
@@ -369,6 +370,35 @@ def _call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object
             raise
 
 
+class _WakeBatch:
+    """Wakes the tasks of a with block at its end, with one call for each event loop. Such a call costs a switch of threads."""
+
+    def __init__(self) -> None:
+        self.futures: Dict[asyncio.AbstractEventLoop, List[asyncio.Future[None]]] = {}
+
+    def __enter__(self) -> None:
+        _wakes.batch = self
+
+    def __exit__(self, *exception: object) -> None:
+        _wakes.batch = None
+        for loop, futures in self.futures.items():
+            _call_in_loop(loop, functools.partial(_resolve, *futures))
+
+
+def _wake_task(woken: asyncio.Future[None]) -> None:
+    batch: Optional[_WakeBatch] = getattr(_wakes, "batch", None)
+    if batch:
+        batch.futures.setdefault(woken.get_loop(), []).append(woken)
+    else:
+        _call_in_loop(woken.get_loop(), functools.partial(_resolve, woken))
+
+
+def _resolve(*futures: asyncio.Future[None]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)
+
+
 class _Event:
     """A flag that is set once."""
 
@@ -378,8 +408,9 @@ class _Event:
 
     def set(self) -> None:
         self.is_set = True
-        for wake in list(self.wakers):
-            wake()
+        if self.wakers:
+            for wake in list(self.wakers):
+                wake()
 
     def wait(self, timeout: Optional[float] = None) -> bool:
         return _block((self,), timeout)
@@ -439,14 +470,15 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
         return True
     if blocking:
         return _block(events, timeout)
-    loop, woken = asyncio.get_running_loop(), asyncio.Event()
-    wake = functools.partial(_call_in_loop, loop, woken.set)
-    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
+    loop = asyncio.get_running_loop()
+    woken = loop.create_future()
+    wake = functools.partial(_wake_task, woken)
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, _resolve, woken)
     try:
         for event in events:
             event.wakers[wake] = None
         if not _any_set(events):
-            await woken.wait()
+            await woken
         return _any_set(events)
     finally:
         for event in events:
@@ -698,12 +730,13 @@ _Message = Dict[str, Any]
 _Bytes = Union[bytes, bytearray]
 _MAP_ENTRY = "map"  # the type of a map from strings to strings, and the name of the message for one of its entries
 _SHORT_VARINTS = [bytes((n,)) for n in range(128)]
+_VARINT_VALUES = [[n << shift for n in range(128)] * 2 for shift in range(0, 64, 7)]  # what a byte adds at each position
 
 
 def _varint(n: int) -> bytes:
     if n < 128:
         return _SHORT_VARINTS[n]
-    out = bytearray()
+    out = []
     while n > 127:
         out.append(n & 127 | 128)
         n >>= 7
@@ -713,14 +746,14 @@ def _varint(n: int) -> bytes:
 
 def _read_varint(data: _Bytes, i: int) -> Tuple[int, int]:
     """Return the number that starts at index i, and the index after it. Raise IndexError if the data ends before."""
-    n = shift = 0
-    while (byte := data[i]) > 127:
-        n |= (byte & 127) << shift
-        shift += 7
+    n = 0
+    for values in _VARINT_VALUES:
+        byte = data[i]
+        n += values[byte]
         i += 1
-        if shift > 63:
-            raise ValueError("a number has more than 64 bits")
-    return n | byte << shift, i + 1
+        if byte < 128:
+            return n, i
+    raise ValueError("a number has more than 64 bits")
 
 
 def _integer(value: Any, low: int, high: int) -> int:
@@ -2526,8 +2559,7 @@ _MIN_TTL, _MAX_TTL = 0.5, 86400.0  # seconds, as the cluster allows
 _DEFAULT_LOCK_DELAY = 5.5  # seconds; a holder that has lost its lock gets 5 s to stop
 
 
-@dataclass(frozen=True)
-class _Options:
+class _Options(NamedTuple):
     """What a lock object requests at each acquisition."""
 
     kind: str  # locks or elections
@@ -2644,13 +2676,12 @@ def _claim_fields(
     """Return the request fields for the options that locks and elections have in common."""
     if lock_delay is None:
         lock_delay = _DEFAULT_LOCK_DELAY if _seconds(at_most) else 0  # a longer session would not extend the maximum hold time
-    fields = {
-        "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
-        "lockDelayMs": _millis(name, "lock_delay", lock_delay),
-        "atLeastMs": _millis(name, "at_least", at_least),
-        "atMostMs": _millis(name, "at_most", at_most),
-    }
-    return {field: value for field, value in fields.items() if value}
+    fields: Dict[str, Any] = {"labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in labels.items()}} if labels else {}
+    durations = ("lockDelayMs", "lock_delay", lock_delay), ("atLeastMs", "at_least", at_least), ("atMostMs", "at_most", at_most)
+    for field, option, duration in durations:
+        if duration != 0 and (millis := _millis(name, option, duration)):
+            fields[field] = millis
+    return fields
 
 
 def _session_ttl(ttl: float, lock_delay: Optional[_Duration], fields: Mapping[str, Any]) -> float:
@@ -2976,13 +3007,13 @@ class _Engine:
                 self._running.release()
 
     def _serve(self) -> None:
-        router = self.dispatcher.router
+        router, error_log = self.dispatcher.router, _RetryLog()
         self._active_at = _now()
         while not self._is_idle() or _now() < self._active_at + (0 if self._is_retired() else _LINGER):
             try:
                 self._step(None)
             except Exception as e:  # the end of this thread would cost all locks
-                _log_later(logging.ERROR, "internal error; reconnecting", error=e)
+                error_log.warn("internal error in the client of %s: %s; reconnecting", self.settings.endpoints[0], e, traceback=True)
                 for link in router.links[:]:
                     router.drop(link, e)
                 _ThreadSleeper().sleep(0.1)
@@ -3042,7 +3073,8 @@ class _Engine:
             wakeup.reader.recv(4096)
         for link in links:
             if link.descriptor in ready and not link.is_closed:
-                self.dispatcher.router.read(link)
+                with _WakeBatch():
+                    self.dispatcher.router.read(link)
 
     def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
         if sys.platform == "win32":
@@ -3263,7 +3295,7 @@ class _Session(_Task):
         self._is_claimed = False  # the cluster has queued or granted it
         self._grant: Optional[_Message] = None
         self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
-        self._writes: deque[_Write] = deque()  # one for each caller that waits
+        self._writes: List[_Write] = []  # one for each caller that waits
 
     def _is_easy_to_abandon(self) -> bool:
         """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
@@ -3287,7 +3319,7 @@ class _Session(_Task):
         self.dispatcher.finish(self)
         self.dispatcher.renewals.remove(self)
         while self._writes:
-            self._writes.popleft().fail(type(error)(error.code, error.message))  # each caller adds its own traceback
+            self._writes.pop(0).fail(type(error)(error.code, error.message))  # each caller adds its own traceback
 
     def next_request(self, link: _Link) -> Optional[_Request]:
         if not self._hold.is_live():
@@ -3347,7 +3379,7 @@ class _Session(_Task):
         elif operation == "txn" and not result.get("succeeded") and not self._writes[0].was_rejected:
             self._writes[0].was_rejected, self._is_attached = True, False
         else:
-            self._writes.popleft().succeed(result)
+            self._writes.pop(0).succeed(result)
 
     def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
         if operation == "openSession":
@@ -3362,7 +3394,7 @@ class _Session(_Task):
         elif error.code in ("NOT_HOLDER", *_SESSION_ENDED) and not self._writes[0].was_rejected:
             self._writes[0].was_rejected, self._is_attached = True, False
         else:
-            self._writes.popleft().fail(error)
+            self._writes.pop(0).fail(error)
 
     def on_rejection(self, error: ConchError) -> None:
         if not self._hold.token:  # a holder has until its deadline
@@ -3520,7 +3552,7 @@ class _Closing(_Task):
         """steps precede CloseSession, which carries the reason. ends_claim: once they have succeeded, the session has nothing left."""
         super().__init__(session.dispatcher)
         self._hold, self._session, self._reason = hold, session, reason
-        self._steps = deque([(operation, {**fields, "sequence": session.next_sequence()}) for operation, fields in steps])
+        self._steps = [(operation, {**fields, "sequence": session.next_sequence()}) for operation, fields in steps]
         self._is_withdrawal = any([operation == "cancelClaim" for operation, _ in steps])  # until the cluster has confirmed it
         self._ends_claim = ends_claim
         self._is_in_background = False
@@ -3555,7 +3587,7 @@ class _Closing(_Task):
         elif operation == "closeSession":
             self._finish()
         else:
-            self._steps.popleft()
+            self._steps.pop(0)
             self._confirm_withdrawal()
             self._release_caller_if_empty()
 
@@ -3571,7 +3603,7 @@ class _Closing(_Task):
         if operation in ("openSession", "attachSession", "closeSession"):
             self._finish()
         else:  # the end of the session ends the claim, too
-            self._steps.popleft()
+            self._steps.pop(0)
             self._ends_claim = False
             self._confirm_withdrawal()
 

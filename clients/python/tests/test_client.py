@@ -220,7 +220,9 @@ def test_a_cluster_that_is_starting_is_waited_for(relay, relayed, name):
 
 def test_an_exception_in_the_engine_costs_no_lock(relay, relayed, name, caplog):
     with relayed.lock(name) as lock:
-        relayed._engines.current.post(divmod, 1, 0)
-        until(lambda: "internal error" in caplog.text and "ZeroDivisionError" in caplog.text)
+        for _ in range(3):
+            relayed._engines.current.post(divmod, 1, 0)
         lock.put(name, "written")
+    relayed.close()
+    assert until(lambda: caplog.text).count("internal error") == 1 and "ZeroDivisionError" in caplog.text
     assert relay.accepted == 2

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import deque
 from typing import Optional, Sequence
 
 from ._codec import _Message
@@ -25,7 +24,7 @@ class _Closing(_Task):
         """steps precede CloseSession, which carries the reason. ends_claim: once they have succeeded, the session has nothing left."""
         super().__init__(session.dispatcher)
         self._hold, self._session, self._reason = hold, session, reason
-        self._steps = deque([(operation, {**fields, "sequence": session.next_sequence()}) for operation, fields in steps])
+        self._steps = [(operation, {**fields, "sequence": session.next_sequence()}) for operation, fields in steps]
         self._is_withdrawal = any([operation == "cancelClaim" for operation, _ in steps])  # until the cluster has confirmed it
         self._ends_claim = ends_claim
         self._is_in_background = False
@@ -60,7 +59,7 @@ class _Closing(_Task):
         elif operation == "closeSession":
             self._finish()
         else:
-            self._steps.popleft()
+            self._steps.pop(0)
             self._confirm_withdrawal()
             self._release_caller_if_empty()
 
@@ -76,7 +75,7 @@ class _Closing(_Task):
         if operation in ("openSession", "attachSession", "closeSession"):
             self._finish()
         else:  # the end of the session ends the claim, too
-            self._steps.popleft()
+            self._steps.pop(0)
             self._ends_claim = False
             self._confirm_withdrawal()
 

@@ -11,12 +11,13 @@ _Message = Dict[str, Any]
 _Bytes = Union[bytes, bytearray]
 _MAP_ENTRY = "map"  # the type of a map from strings to strings, and the name of the message for one of its entries
 _SHORT_VARINTS = [bytes((n,)) for n in range(128)]
+_VARINT_VALUES = [[n << shift for n in range(128)] * 2 for shift in range(0, 64, 7)]  # what a byte adds at each position
 
 
 def _varint(n: int) -> bytes:
     if n < 128:
         return _SHORT_VARINTS[n]
-    out = bytearray()
+    out = []
     while n > 127:
         out.append(n & 127 | 128)
         n >>= 7
@@ -26,14 +27,14 @@ def _varint(n: int) -> bytes:
 
 def _read_varint(data: _Bytes, i: int) -> Tuple[int, int]:
     """Return the number that starts at index i, and the index after it. Raise IndexError if the data ends before."""
-    n = shift = 0
-    while (byte := data[i]) > 127:
-        n |= (byte & 127) << shift
-        shift += 7
+    n = 0
+    for values in _VARINT_VALUES:
+        byte = data[i]
+        n += values[byte]
         i += 1
-        if shift > 63:
-            raise ValueError("a number has more than 64 bits")
-    return n | byte << shift, i + 1
+        if byte < 128:
+            return n, i
+    raise ValueError("a number has more than 64 bits")
 
 
 def _integer(value: Any, low: int, high: int) -> int:

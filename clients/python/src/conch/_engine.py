@@ -14,7 +14,6 @@ from __future__ import annotations
 import _socket
 import atexit
 import functools
-import logging
 import math
 import os
 import socket
@@ -30,10 +29,11 @@ from ._config import _Settings
 from ._credential_expiry import _CredentialExpiry
 from ._dispatcher import _MAX_IN_FLIGHT, _Dispatcher
 from ._errors import _client_closed, _forked
-from ._events import _Event, _ThreadSleeper
+from ._events import _Event, _ThreadSleeper, _WakeBatch
 from ._green import _unpatched
 from ._link import _Link
-from ._workers import _EXIT_TIMEOUT, _log_later, _start_native_thread, _workers
+from ._retry_log import _RetryLog
+from ._workers import _EXIT_TIMEOUT, _start_native_thread, _workers
 
 # Times are seconds.
 _MAX_TICK = 1.0  # the machine may have been suspended, or a caller may have been interrupted before it woke the engine
@@ -173,13 +173,13 @@ class _Engine:
                 self._running.release()
 
     def _serve(self) -> None:
-        router = self.dispatcher.router
+        router, error_log = self.dispatcher.router, _RetryLog()
         self._active_at = _now()
         while not self._is_idle() or _now() < self._active_at + (0 if self._is_retired() else _LINGER):
             try:
                 self._step(None)
             except Exception as e:  # the end of this thread would cost all locks
-                _log_later(logging.ERROR, "internal error; reconnecting", error=e)
+                error_log.warn("internal error in the client of %s: %s; reconnecting", self.settings.endpoints[0], e, traceback=True)
                 for link in router.links[:]:
                     router.drop(link, e)
                 _ThreadSleeper().sleep(0.1)
@@ -239,7 +239,8 @@ class _Engine:
             wakeup.reader.recv(4096)
         for link in links:
             if link.descriptor in ready and not link.is_closed:
-                self.dispatcher.router.read(link)
+                with _WakeBatch():
+                    self.dispatcher.router.read(link)
 
     def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
         if sys.platform == "win32":

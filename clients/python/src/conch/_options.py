@@ -9,9 +9,8 @@ import math
 import os
 import socket
 import sys
-from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Mapping, Optional, TypeVar, Union, cast
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Mapping, NamedTuple, Optional, TypeVar, Union, cast
 
 from ._errors import Lost, _invalid
 from ._messages import _utf8
@@ -35,8 +34,7 @@ _MIN_TTL, _MAX_TTL = 0.5, 86400.0  # seconds, as the cluster allows
 _DEFAULT_LOCK_DELAY = 5.5  # seconds; a holder that has lost its lock gets 5 s to stop
 
 
-@dataclass(frozen=True)
-class _Options:
+class _Options(NamedTuple):
     """What a lock object requests at each acquisition."""
 
     kind: str  # locks or elections
@@ -153,13 +151,12 @@ def _claim_fields(
     """Return the request fields for the options that locks and elections have in common."""
     if lock_delay is None:
         lock_delay = _DEFAULT_LOCK_DELAY if _seconds(at_most) else 0  # a longer session would not extend the maximum hold time
-    fields = {
-        "labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in (labels or {}).items()},
-        "lockDelayMs": _millis(name, "lock_delay", lock_delay),
-        "atLeastMs": _millis(name, "at_least", at_least),
-        "atMostMs": _millis(name, "at_most", at_most),
-    }
-    return {field: value for field, value in fields.items() if value}
+    fields: Dict[str, Any] = {"labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in labels.items()}} if labels else {}
+    durations = ("lockDelayMs", "lock_delay", lock_delay), ("atLeastMs", "at_least", at_least), ("atMostMs", "at_most", at_most)
+    for field, option, duration in durations:
+        if duration != 0 and (millis := _millis(name, option, duration)):
+            fields[field] = millis
+    return fields
 
 
 def _session_ttl(ttl: float, lock_delay: Optional[_Duration], fields: Mapping[str, Any]) -> float:

@@ -6,7 +6,6 @@ import logging
 import math
 import os
 import re
-from collections import deque
 from typing import List, NamedTuple, Optional
 
 from ._call import _Outcome
@@ -75,7 +74,7 @@ class _Session(_Task):
         self._is_claimed = False  # the cluster has queued or granted it
         self._grant: Optional[_Message] = None
         self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
-        self._writes: deque[_Write] = deque()  # one for each caller that waits
+        self._writes: List[_Write] = []  # one for each caller that waits
 
     def _is_easy_to_abandon(self) -> bool:
         """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
@@ -99,7 +98,7 @@ class _Session(_Task):
         self.dispatcher.finish(self)
         self.dispatcher.renewals.remove(self)
         while self._writes:
-            self._writes.popleft().fail(type(error)(error.code, error.message))  # each caller adds its own traceback
+            self._writes.pop(0).fail(type(error)(error.code, error.message))  # each caller adds its own traceback
 
     def next_request(self, link: _Link) -> Optional[_Request]:
         if not self._hold.is_live():
@@ -159,7 +158,7 @@ class _Session(_Task):
         elif operation == "txn" and not result.get("succeeded") and not self._writes[0].was_rejected:
             self._writes[0].was_rejected, self._is_attached = True, False
         else:
-            self._writes.popleft().succeed(result)
+            self._writes.pop(0).succeed(result)
 
     def on_error(self, link: _Link, operation: str, error: ConchError) -> None:
         if operation == "openSession":
@@ -174,7 +173,7 @@ class _Session(_Task):
         elif error.code in ("NOT_HOLDER", *_SESSION_ENDED) and not self._writes[0].was_rejected:
             self._writes[0].was_rejected, self._is_attached = True, False
         else:
-            self._writes.popleft().fail(error)
+            self._writes.pop(0).fail(error)
 
     def on_rejection(self, error: ConchError) -> None:
         if not self._hold.token:  # a holder has until its deadline
