@@ -412,7 +412,10 @@ const maxContexts = 16;
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
 
-/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+/**
+ * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
+ * @type {{ given: Record<string, any>, options: object }[]}
+ */
 let contexts = []; // most recently used first
 
 /** @param {string} label @param {Buffer} der */
@@ -433,7 +436,8 @@ function trustIssuingCAs(pem) {
 
 /** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
 function tlsOptions(given) {
-  let entry = contexts.find((cached) => util.isDeepStrictEqual(cached.given, given));
+  // Any two secure contexts are deeply equal, because their contents are native.
+  let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && util.isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
     entry = { given, options: { secureContext: tls.createSecureContext(options), ...options } };
@@ -634,16 +638,34 @@ function replaceBytes(_key, value) {
   return ArrayBuffer.isView(value) ? Buffer.from(value.buffer, value.byteOffset, value.byteLength).toJSON() : value;
 }
 
+/** Returns the options for TLS that cannot pass to another thread. @param {Record<string, any>} [tls] */
+function localOptions(tls = {}) {
+  return Object.entries(tls).filter(([key, value]) => (key === "secureContext" ? value : typeof value === "function"));
+}
+
+/** @type {WeakMap<object, number>} */
+const localIDs = new WeakMap();
+let lastLocalID = 0;
+
+/** Returns a number that stands for such an option in JSON. @param {object} value */
+function localID(value) {
+  if (!localIDs.has(value)) localIDs.set(value, ++lastLocalID);
+  return localIDs.get(value);
+}
+
 /** The settings of a client. The program may replace the access token or the certificate in its options at any time. */
 class Config {
-  /** The settings for the engine: as JSON, by which equal clients share a connection. @type {string | object} */
-  engineSettings = "";
+  /**
+   * The fields of a command that select its engine. Clients with the same JSON in settings share a connection.
+   * @type {{ settings: string, localTls?: object }}
+   */
+  engineFields = { settings: "" };
   /** The settings for TLS have functions or native objects, which cannot pass to another thread. */
   needsCallerThread;
   #options;
   #settings;
   /** @type {unknown[]} */
-  #secrets = []; // the values in the options that engineSettings was made from
+  #secrets = []; // the values in the options that engineFields was made from
 
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
@@ -651,19 +673,21 @@ class Config {
     this.#options = options || {};
     this.logger = checkedLogger(this.#options.logger);
     new Credentials(this.#settings).read(); // a file that is missing or invalid now is an error of the caller
-    const { tls = {} } = this.#settings;
-    this.needsCallerThread = Boolean(tls.secureContext) || Object.values(tls).some((value) => typeof value === "function");
+    this.needsCallerThread = localOptions(this.#settings.tls).length > 0;
     this.refresh();
   }
 
   /** Takes over what the program has replaced in the options, and reports whether there is anything. */
   refresh() {
+    /** @type {{ token?: string, tls?: Record<string, any> }} */
     const { token, tls } = this.#options;
-    const secrets = [token, tls?.ca, tls?.cert, tls?.key];
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext];
     if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
     this.#secrets = secrets;
     const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
-    this.engineSettings = this.needsCallerThread ? settings : JSON.stringify(settings, replaceBytes);
+    const local = this.needsCallerThread ? localOptions(settings.tls) : [];
+    if (local.length) settings.tls = { ...settings.tls, ...Object.fromEntries(local.map(([key, value]) => [key, localID(value)])) };
+    this.engineFields = { settings: JSON.stringify(settings, replaceBytes), ...(local.length && { localTls: Object.fromEntries(local) }) };
     return true;
   }
 }
@@ -2251,7 +2275,10 @@ const maxContexts = 16;
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
 
-/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+/**
+ * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
+ * @type {{ given: Record<string, any>, options: object }[]}
+ */
 let contexts = []; // most recently used first
 
 /** @param {string} label @param {Buffer} der */
@@ -2272,7 +2299,8 @@ function trustIssuingCAs(pem) {
 
 /** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
 function tlsOptions(given) {
-  let entry = contexts.find((cached) => node_util.isDeepStrictEqual(cached.given, given));
+  // Any two secure contexts are deeply equal, because their contents are native.
+  let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && node_util.isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
     entry = { given, options: { secureContext: node_tls.createSecureContext(options), ...options } };
@@ -3639,11 +3667,10 @@ class Host {
   tasks = new Map();
 
   #post;
-  /** @type {Map<string | object, Engine>} */
+  /** @type {Map<string, Engine>} */
   #engines = new Map(); // by their settings
   /** @type {Event[]} */
   #events = [];
-  /** @type {string | object} */
   #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
 
@@ -3680,13 +3707,14 @@ class Host {
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
   }
 
-  /** Returns the engine for the current settings, which are JSON unless they contain functions. */
-  #currentEngine() {
-    const settings = this.#settings;
-    const running = this.#engines.get(settings);
+  /** Returns the engine for the current settings. @param {Command} command It has the options for TLS that JSON cannot carry. */
+  #engineFor({ localTls }) {
+    const running = this.#engines.get(this.#settings);
     if (running) return running;
-    const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
-    this.#engines.set(settings, engine);
+    const settings = JSON.parse(this.#settings, reviveBuffer);
+    if (localTls) Object.assign(settings.tls, localTls);
+    const engine = new Engine(this, settings);
+    this.#engines.set(this.#settings, engine);
     return engine;
   }
 
@@ -3695,7 +3723,7 @@ class Host {
     const { op, id } = command;
     this.#settings = command.settings ?? this.#settings;
     if (op in taskTypes) {
-      const engine = this.#currentEngine();
+      const engine = this.#engineFor(command);
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
@@ -3715,9 +3743,9 @@ class Host {
   }
 
   /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
-  #reconfigure({ client }) {
-    for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
-      const [from, to] = [task.engine, this.#currentEngine()];
+  #reconfigure(command) {
+    for (const task of [...this.tasks.values()].filter((each) => each.client === command.client)) {
+      const [from, to] = [task.engine, this.#engineFor(command)];
       if (from === to || !task.isRepeatable) continue;
       from.run(() => from.remove(task));
       to.run(() => {
@@ -4148,14 +4176,14 @@ class Core {
 
   /** Passes a token or certificate on to the engine, if the program has replaced it in the options. */
   refreshSettings() {
-    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, settings: this.#config.engineSettings });
+    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, ...this.#config.engineFields });
   }
 
   /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
   start(command, listener) {
     this.refreshSettings();
     command.client = this.#id;
-    command.settings = this.#config.engineSettings;
+    Object.assign(command, this.#config.engineFields);
     return this.thread.start(command, (event) => {
       if (event.type !== "log") listener(event);
       else if (event.code) this.warn(event.message, event.code);
@@ -4220,7 +4248,7 @@ class Core {
     }
     await settleWithinGrace(this.#calls);
     await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
-    this.thread.post({ op: "disconnect", client: this.#id, settings: this.#config.engineSettings });
+    this.thread.post({ op: "disconnect", client: this.#id, ...this.#config.engineFields });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
   }
 }

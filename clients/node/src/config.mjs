@@ -107,16 +107,34 @@ function replaceBytes(_key, value) {
   return ArrayBuffer.isView(value) ? Buffer.from(value.buffer, value.byteOffset, value.byteLength).toJSON() : value;
 }
 
+/** Returns the options for TLS that cannot pass to another thread. @param {Record<string, any>} [tls] */
+function localOptions(tls = {}) {
+  return Object.entries(tls).filter(([key, value]) => (key === "secureContext" ? value : typeof value === "function"));
+}
+
+/** @type {WeakMap<object, number>} */
+const localIDs = new WeakMap();
+let lastLocalID = 0;
+
+/** Returns a number that stands for such an option in JSON. @param {object} value */
+function localID(value) {
+  if (!localIDs.has(value)) localIDs.set(value, ++lastLocalID);
+  return localIDs.get(value);
+}
+
 /** The settings of a client. The program may replace the access token or the certificate in its options at any time. */
 export class Config {
-  /** The settings for the engine: as JSON, by which equal clients share a connection. @type {string | object} */
-  engineSettings = "";
+  /**
+   * The fields of a command that select its engine. Clients with the same JSON in settings share a connection.
+   * @type {{ settings: string, localTls?: object }}
+   */
+  engineFields = { settings: "" };
   /** The settings for TLS have functions or native objects, which cannot pass to another thread. */
   needsCallerThread;
   #options;
   #settings;
   /** @type {unknown[]} */
-  #secrets = []; // the values in the options that engineSettings was made from
+  #secrets = []; // the values in the options that engineFields was made from
 
   /** @param {string | readonly string[] | undefined} endpoints @param {ClientOptions} options */
   constructor(endpoints, options) {
@@ -124,19 +142,21 @@ export class Config {
     this.#options = options || {};
     this.logger = checkedLogger(this.#options.logger);
     new Credentials(this.#settings).read(); // a file that is missing or invalid now is an error of the caller
-    const { tls = {} } = this.#settings;
-    this.needsCallerThread = Boolean(tls.secureContext) || Object.values(tls).some((value) => typeof value === "function");
+    this.needsCallerThread = localOptions(this.#settings.tls).length > 0;
     this.refresh();
   }
 
   /** Takes over what the program has replaced in the options, and reports whether there is anything. */
   refresh() {
+    /** @type {{ token?: string, tls?: Record<string, any> }} */
     const { token, tls } = this.#options;
-    const secrets = [token, tls?.ca, tls?.cert, tls?.key];
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext];
     if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
     this.#secrets = secrets;
     const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
-    this.engineSettings = this.needsCallerThread ? settings : JSON.stringify(settings, replaceBytes);
+    const local = this.needsCallerThread ? localOptions(settings.tls) : [];
+    if (local.length) settings.tls = { ...settings.tls, ...Object.fromEntries(local.map(([key, value]) => [key, localID(value)])) };
+    this.engineFields = { settings: JSON.stringify(settings, replaceBytes), ...(local.length && { localTls: Object.fromEntries(local) }) };
     return true;
   }
 }

@@ -68,14 +68,14 @@ export class Core {
 
   /** Passes a token or certificate on to the engine, if the program has replaced it in the options. */
   refreshSettings() {
-    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, settings: this.#config.engineSettings });
+    if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, ...this.#config.engineFields });
   }
 
   /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
   start(command, listener) {
     this.refreshSettings();
     command.client = this.#id;
-    command.settings = this.#config.engineSettings;
+    Object.assign(command, this.#config.engineFields);
     return this.thread.start(command, (event) => {
       if (event.type !== "log") listener(event);
       else if (event.code) this.warn(event.message, event.code);
@@ -140,7 +140,7 @@ export class Core {
     }
     await settleWithinGrace(this.#calls);
     await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
-    this.thread.post({ op: "disconnect", client: this.#id, settings: this.#config.engineSettings });
+    this.thread.post({ op: "disconnect", client: this.#id, ...this.#config.engineFields });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
   }
 }

@@ -13,7 +13,10 @@ const maxContexts = 16;
 const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
 
-/** Parsing the system's CA bundle takes about 100 ms, so all clients share these. @type {{ given: object, options: object }[]} */
+/**
+ * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
+ * @type {{ given: Record<string, any>, options: object }[]}
+ */
 let contexts = []; // most recently used first
 
 /** @param {string} label @param {Buffer} der */
@@ -34,7 +37,8 @@ function trustIssuingCAs(pem) {
 
 /** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
 function tlsOptions(given) {
-  let entry = contexts.find((cached) => isDeepStrictEqual(cached.given, given));
+  // Any two secure contexts are deeply equal, because their contents are native.
+  let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
     entry = { given, options: { secureContext: createSecureContext(options), ...options } };

@@ -22,11 +22,10 @@ export class Host {
   tasks = new Map();
 
   #post;
-  /** @type {Map<string | object, Engine>} */
+  /** @type {Map<string, Engine>} */
   #engines = new Map(); // by their settings
   /** @type {Event[]} */
   #events = [];
-  /** @type {string | object} */
   #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
 
@@ -63,13 +62,14 @@ export class Host {
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
   }
 
-  /** Returns the engine for the current settings, which are JSON unless they contain functions. */
-  #currentEngine() {
-    const settings = this.#settings;
-    const running = this.#engines.get(settings);
+  /** Returns the engine for the current settings. @param {Command} command It has the options for TLS that JSON cannot carry. */
+  #engineFor({ localTls }) {
+    const running = this.#engines.get(this.#settings);
     if (running) return running;
-    const engine = new Engine(this, typeof settings === "string" ? JSON.parse(settings, reviveBuffer) : settings);
-    this.#engines.set(settings, engine);
+    const settings = JSON.parse(this.#settings, reviveBuffer);
+    if (localTls) Object.assign(settings.tls, localTls);
+    const engine = new Engine(this, settings);
+    this.#engines.set(this.#settings, engine);
     return engine;
   }
 
@@ -78,7 +78,7 @@ export class Host {
     const { op, id } = command;
     this.#settings = command.settings ?? this.#settings;
     if (op in taskTypes) {
-      const engine = this.#currentEngine();
+      const engine = this.#engineFor(command);
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
@@ -98,9 +98,9 @@ export class Host {
   }
 
   /** Moves the tasks of a client whose token or certificate the program has replaced. @param {Command} command */
-  #reconfigure({ client }) {
-    for (const task of [...this.tasks.values()].filter((each) => each.client === client)) {
-      const [from, to] = [task.engine, this.#currentEngine()];
+  #reconfigure(command) {
+    for (const task of [...this.tasks.values()].filter((each) => each.client === command.client)) {
+      const [from, to] = [task.engine, this.#engineFor(command)];
       if (from === to || !task.isRepeatable) continue;
       from.run(() => from.remove(task));
       to.run(() => {

@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { checkServerIdentity, createSecureContext } from "node:tls";
 import { Client } from "../../conch.mjs";
 import { startFakeNode } from "../fake-node.mjs";
 import { cli } from "../helpers.mjs";
@@ -16,8 +17,12 @@ test("clients share a TLS connection only if their certificates are the same", a
   const range = (_, { socket }) => ({ kvs: [{ value: `${socket.getPeerCertificate().fingerprint256} ${socket.remotePort}` }] });
   const node = await startFakeNode(t, { range }, { ...tlsOf("n1"), requestCert: true, rejectUnauthorized: false });
 
-  const seenBy = async (name) => (await new Client(node.endpoint, { tls: tlsOf(name) }).get("key")).split(" ");
-  const first = await seenBy("n1");
-  assert.deepEqual(await seenBy("n1"), first);
-  assert.notEqual((await seenBy("n2"))[0], first[0]);
+  const contexts = { n1: createSecureContext(tlsOf("n1")), n2: createSecureContext(tlsOf("n2")) };
+  const forms = [tlsOf, (name) => ({ ...tlsOf(name), checkServerIdentity }), (name) => ({ secureContext: contexts[name] })];
+  for (const form of forms) {
+    const seenBy = async (name) => (await new Client(node.endpoint, { tls: form(name) }).get("key")).split(" ");
+    const first = await seenBy("n1");
+    assert.deepEqual(await seenBy("n1"), first);
+    assert.notEqual((await seenBy("n2"))[0], first[0]);
+  }
 });
