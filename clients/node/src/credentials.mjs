@@ -101,7 +101,11 @@ export class Credentials {
         throw new ConchError("INVALID_ARGUMENT", `${file} contains no certificate or key in PEM format`);
       }
     }
-    if (clusterKey) Object.assign(given, { ca: toPem("CERTIFICATE", trustAnchor(clusterKey)), servername: clusterServerName });
+    if (clusterKey) {
+      given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
+      given.servername = clusterServerName;
+      given.rejectUnauthorized ??= true; // also with NODE_TLS_REJECT_UNAUTHORIZED=0, which programs set for other servers
+    }
     return tlsOptions(given);
   }
 }

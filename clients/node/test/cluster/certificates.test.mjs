@@ -1,19 +1,26 @@
 import assert from "node:assert";
+import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { checkServerIdentity, createSecureContext } from "node:tls";
+import { promisify } from "node:util";
 import { Client } from "../../conch.mjs";
 import { startFakeNode } from "../fake-node.mjs";
 import { cli } from "../helpers.mjs";
 
-test("clients share a TLS connection only if their certificates are the same", async (t) => {
+/** Creates certificates, and returns a function that gives the TLS options of n1 or n2. */
+function createCertificates(t) {
   const directory = mkdtempSync(join(tmpdir(), "conch-"));
   t.after(() => rmSync(directory, { recursive: true }));
   cli("certs", "create", "--dir", join(directory, "certs"), "--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1");
   const read = (file) => readFileSync(join(directory, "certs", file));
-  const tlsOf = (name) => ({ ca: read("nodes-ca.pem"), cert: read(`${name}.pem`), key: read(`${name}.key`) });
+  return (name) => ({ ca: read("nodes-ca.pem"), cert: read(`${name}.pem`), key: read(`${name}.key`) });
+}
+
+test("clients share a TLS connection only if their certificates are the same", async (t) => {
+  const tlsOf = createCertificates(t);
   const range = (_, { socket }) => ({ kvs: [{ value: `${socket.getPeerCertificate().fingerprint256} ${socket.remotePort}` }] });
   const node = await startFakeNode(t, { range }, { ...tlsOf("n1"), requestCert: true, rejectUnauthorized: false });
 
@@ -25,4 +32,14 @@ test("clients share a TLS connection only if their certificates are the same", a
     assert.deepEqual(await seenBy("n1"), first);
     assert.notEqual((await seenBy("n2"))[0], first[0]);
   }
+});
+
+test("NODE_TLS_REJECT_UNAUTHORIZED does not send the URL's token to a server without the cluster key", async (t) => {
+  const node = await startFakeNode(t, {}, createCertificates(t)("n1"));
+  const [, key, token] = /^valid\|[^|]*\|([^|]+)\|([^|]+)/m.exec(readFileSync(new URL("../../../urls.txt", import.meta.url), "utf8"));
+  const env = { NODE_TLS_REJECT_UNAUTHORIZED: "0", CONCH_URL: `conch://${key}:${token}@${node.endpoint}` };
+  const options = { env, cwd: new URL("../..", import.meta.url) };
+  const running = promisify(execFile)(process.execPath, ["-e", 'require("./conch.cjs").get("key")'], options);
+  await assert.rejects(running, { stderr: /ConchError: .* the cluster key in CONCH_URL does not match/ });
+  assert.deepEqual(node.requests, []);
 });
