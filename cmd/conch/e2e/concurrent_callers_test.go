@@ -128,6 +128,7 @@ asyncio.run(main(2000))
 `
 
 const nodeMany = `
+process.removeAllListeners("warning").on("warning", (warning) => assert.equal(warning.code, "LOST"));
 const tasks = 2000, use = (name) => conch.lock(name, { ttlMs: 60_000 }, (lock) => lock.check());
 
 // The steps are those of the Python script.
