@@ -57,6 +57,19 @@ func (c *conchService) checkStop(ctx context.Context, node int) error {
 	return c.runConch(ctx, c.adminEnv(), "members", "ok-to-stop", nodeName(node))
 }
 
+func (c *conchService) listSessions(ctx context.Context) (ids []uint64, err error) {
+	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: c.endpoints(0), TLS: c.tls, CredentialFile: c.tokenFile("admin")})
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	sessions, err := client.Sessions(ctx)
+	for _, session := range sessions {
+		ids = append(ids, uint64(session.ID))
+	}
+	return ids, err
+}
+
 func (c *conchService) hold(ctx context.Context, endpoints []string, lock string, dial dialFunc) (<-chan struct{}, func(), error) {
 	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, TLS: c.tls, CredentialFile: c.tokenFile("fleet"), Dial: dial})
 	if err != nil {

@@ -35,6 +35,8 @@ type service interface {
 	setUp(ctx context.Context) (leader int, err error)
 	// checkStop returns nil if the system's health check allows stopping the node.
 	checkStop(ctx context.Context, node int) error
+	// listSessions returns the IDs of the sessions or leases.
+	listSessions(ctx context.Context) ([]uint64, error)
 	// hold connects a new client, and acquires a lock. The channel is closed when the client considers the lock lost.
 	hold(ctx context.Context, endpoints []string, lock string, dial dialFunc) (lost <-chan struct{}, disconnect func(), err error)
 }

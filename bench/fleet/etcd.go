@@ -78,6 +78,22 @@ func (e *etcdService) checkStop(ctx context.Context, _ int) error {
 	return err
 }
 
+func (e *etcdService) listSessions(ctx context.Context) (ids []uint64, err error) {
+	client, err := e.newClient(e.endpoints(0))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	response, err := client.Leases(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, lease := range response.Leases {
+		ids = append(ids, uint64(lease.ID))
+	}
+	return ids, nil
+}
+
 func (e *etcdService) hold(ctx context.Context, endpoints []string, lock string, dial dialFunc) (<-chan struct{}, func(), error) {
 	client, err := e.newClient(endpoints, grpc.WithContextDialer(dial))
 	if err != nil {

@@ -20,11 +20,11 @@ const (
 	maxStartsPerInterval = 1000
 )
 
-// holder is a client that holds one lock.
+// holder is a client that holds one lock, or a standby that waits for another holder's lock.
 type holder struct {
-	lost        <-chan struct{}
-	disconnect  func()       // nil if the client was not created
-	connections atomic.Int64 // the TCP connections that the client has opened
+	lost        <-chan struct{} // for a standby, closed when its wait ends
+	disconnect  func()          // nil if the client was not created
+	connections atomic.Int64    // the TCP connections that the client has opened
 }
 
 func (h *holder) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -35,21 +35,57 @@ func (h *holder) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, err
 }
 
+// standBy starts to wait for a lock. The wait ends only if the standby fails, or if the lock's holder has lost the lock.
+func (h *holder) standBy(s service, endpoints []string, lock string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	var disconnect func()
+	go func() {
+		defer close(ended)
+		_, disconnect, _ = s.hold(ctx, endpoints, lock, h.dial)
+	}()
+	h.lost, h.disconnect = ended, func() {
+		cancel()
+		<-ended
+		if disconnect != nil {
+			disconnect()
+		}
+	}
+}
+
 // fleet is the clients of a trial.
 type fleet []holder
 
-// connect has each client acquire its lock. The clients start evenly over whole keep-alive intervals, which spreads their keep-alives.
-func (f fleet) connect(ctx context.Context, s service, endpoints []string) error {
+// connect has each client acquire its lock. With standbys, the second half of the fleet waits for the locks of the first half.
+func (f fleet) connect(ctx context.Context, s service, endpoints []string, withStandbys bool) error {
+	holders := f
+	if withStandbys {
+		holders = f[:(len(f)+1)/2]
+	}
+	err := holders.startEvenly(ctx, func(ctx context.Context, h *holder, lock string) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+		defer cancel()
+		h.lost, h.disconnect, err = s.hold(ctx, endpoints, lock, h.dial)
+		return err
+	})
+	if err != nil || len(holders) == len(f) {
+		return err
+	}
+	return f[len(holders):].startEvenly(ctx, func(_ context.Context, h *holder, lock string) error {
+		h.standBy(s, endpoints, lock)
+		return nil
+	})
+}
+
+// startEvenly starts the clients over whole keep-alive intervals, which spreads their keep-alives.
+func (f fleet) startEvenly(ctx context.Context, start func(ctx context.Context, h *holder, lock string) error) error {
 	intervals := (len(f) + maxStartsPerInterval - 1) / maxStartsPerInterval
 	began, gap := time.Now(), time.Duration(intervals)*keepAliveInterval/time.Duration(len(f))
-	return system.Parallel(ctx, len(f), 64, func(ctx context.Context, i int) (err error) {
+	return system.Parallel(ctx, len(f), 64, func(ctx context.Context, i int) error {
 		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*gap))); err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-		defer cancel()
-		f[i].lost, f[i].disconnect, err = s.hold(ctx, endpoints, fmt.Sprint("fleet/", i), f[i].dial)
-		return err
+		return start(ctx, &f[i], fmt.Sprint("fleet/", i))
 	})
 }
 

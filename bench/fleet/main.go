@@ -6,7 +6,8 @@
 //	go run ./fleet
 //
 // Each client has its own connections, and holds one lock with a TTL of 10 s. A cgroup limits the CPU of each node, so that the nodes
-// are the bottleneck, and not the clients on the same machine.
+// are the bottleneck, and not the clients on the same machine. The systems conch and etcd have Go clients. The systems python, node
+// and java are Conch with those clients.
 package main
 
 import (
@@ -17,11 +18,13 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
+	"github.com/conch-lock/conch/bench/callers"
 	"github.com/conch-lock/conch/bench/etcd"
 	"github.com/conch-lock/conch/testkit/cluster"
 )
@@ -33,10 +36,11 @@ const (
 
 // options holds the settings of a run.
 type options struct {
-	systems    []string
-	faults     []string
-	sizes      []int // in ascending order
-	millicores int   // the CPU limit of each node, or 0 for none
+	systems      []string
+	faults       []string
+	sizes        []int // in ascending order
+	millicores   int   // the CPU limit of each node, or 0 for none
+	withStandbys bool
 }
 
 func main() {
@@ -50,10 +54,11 @@ func main() {
 
 func parseOptions(args []string) (o options, err error) {
 	f := flag.NewFlagSet("fleet", flag.ContinueOnError)
-	systems := f.String("systems", "conch,etcd", "systems, separated by commas")
-	faults := f.String("faults", faultKill+","+faultRestart, "a killed leader, a rolling restart, or both")
+	systems := f.String("systems", "conch,etcd", "conch, etcd, or Conch with the clients python, node or java; separated by commas")
+	faults := f.String("faults", faultKill+","+faultRestart, "kill or hang for the leader, or restart for all nodes; separated by commas")
 	sizes := f.String("clients", "300,600,1000,1500,3000,4500", "fleet sizes, separated by commas; a lost lock ends the series")
 	f.IntVar(&o.millicores, "millicores", 100, "CPU limit of each node, which needs root; 0 means no limit")
+	f.BoolVar(&o.withStandbys, "standbys", false, "half of the clients wait for the locks of the other half")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -72,7 +77,9 @@ func parseOptions(args []string) (o options, err error) {
 	}
 	slices.Sort(o.sizes)
 	o.systems, o.faults = strings.Split(*systems, ","), strings.Split(*faults, ",")
-	return o, errors.Join(checkNames("-systems", o.systems, "conch", "etcd"), checkNames("-faults", o.faults, faultKill, faultRestart))
+	return o, errors.Join(
+		checkNames("-systems", o.systems, "conch", "etcd", "python", "node", "java"),
+		checkNames("-faults", o.faults, faultKill, faultHang, faultRestart))
 }
 
 func checkNames(flagName string, names []string, allowed ...string) error {
@@ -116,16 +123,14 @@ func run(ctx context.Context, args []string) error {
 	fmt.Print(tableHeader)
 	var summary strings.Builder
 	for _, name := range o.systems {
-		newService := func(d *deployment) service { return &conchService{deployment: d} }
-		if name == "etcd" {
-			var server etcd.System
-			if err := server.Prepare(ctx, binaries); err != nil {
-				return err
-			}
-			newService = func(d *deployment) service { return &etcdService{deployment: d, binary: server.Binary()} }
+		newService, err := prepareSystem(ctx, name, binaries)
+		if err != nil {
+			return err
 		}
 		for _, fault := range o.faults {
-			t := trial{conchBinary: conchBinary, newService: newService, fault: fault, millicores: o.millicores}
+			t := trial{
+				conchBinary: conchBinary, newService: newService, fault: fault, millicores: o.millicores, withStandbys: o.withStandbys,
+			}
 			largest, err := findLargestFleet(os.Stdout, name+" | "+fault, o.sizes, func(n int) (result, error) { return t.run(ctx, n) })
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", name, fault, err)
@@ -137,7 +142,26 @@ func run(ctx context.Context, args []string) error {
 	return nil
 }
 
-const tableHeader = "| system | fault | clients | lost locks | new connections per client, mean | max | fault, s " +
+// prepareSystem builds the programs of a system in dir, and returns the constructor of its service.
+func prepareSystem(ctx context.Context, name, dir string) (func(*deployment) service, error) {
+	switch name {
+	case "conch":
+		return func(d *deployment) service { return &conchService{deployment: d} }, nil
+	case "etcd":
+		var server etcd.System
+		err := server.Prepare(ctx, dir)
+		return func(d *deployment) service { return &etcdService{deployment: d, binary: server.Binary()} }, err
+	default:
+		source, err := filepath.Abs("..")
+		if err != nil {
+			return nil, err
+		}
+		program, err := callers.Command(ctx, name, source, dir)
+		return func(d *deployment) service { return newProgramService(d, name, program) }, err
+	}
+}
+
+const tableHeader = "| system | fault | clients | lost locks and places | new connections per client, mean | max | fault, s " +
 	"| leader's CPU, millicores | leader's memory per client, KB | both followers' | CPU per handshake, ms |\n" +
 	"| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |\n"
 
@@ -153,8 +177,12 @@ func findLargestFleet(out io.Writer, label string, sizes []int, measure func(cli
 		if r.lostBeforeFault {
 			lost += ", before the fault"
 		}
-		fmt.Fprintf(out, "| %s | %d | %s | %.1f | %d | %.0f | %.0f | %.0f | %.0f | %.2f |\n",
-			label, clients, lost, r.meanConnections, r.maxConnections, r.faultTime.Seconds(),
+		most := ""
+		if r.maxConnections > 0 {
+			most = strconv.Itoa(r.maxConnections)
+		}
+		fmt.Fprintf(out, "| %s | %d | %s | %.1f | %s | %.0f | %.0f | %.0f | %.0f | %.2f |\n",
+			label, clients, lost, r.meanConnections, most, r.faultTime.Seconds(),
 			r.leaderMillicores, r.leaderBytes/1000, r.followerBytes/1000, r.handshakeCPU.Seconds()*1000)
 		if r.lost > 0 {
 			return largest, nil

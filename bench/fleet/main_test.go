@@ -14,10 +14,10 @@ import (
 
 func TestBadFlagsAreRejected(t *testing.T) {
 	for line, want := range map[string]string{
-		"-clients 10,20 -millicores 0 -faults kill -systems etcd": "<nil>",
+		"-clients 10,20 -millicores 0 -faults kill,hang -systems etcd,node -standbys": "<nil>",
 		"-clients 10,0":    `-clients: "0" must be a number`,
 		"-millicores 5":    "must be 0 or at least 10",
-		"-faults hang":     `-faults: "hang" must be kill or restart`,
+		"-faults cut":      `-faults: "cut" must be kill or hang or restart`,
 		"-systems conch,x": `-systems: "x" must be conch or etcd`,
 		"fast":             "unexpected argument",
 	} {
@@ -49,12 +49,12 @@ func TestRollingRestartCountsNewConnectionsOfEveryHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	newService := func(d *deployment) service { return &conchService{deployment: d} }
-	r, err := trial{conchBinary: binary, newService: newService, fault: faultRestart}.run(t.Context(), 10)
+	r, err := trial{conchBinary: binary, newService: newService, fault: faultRestart, withStandbys: true}.run(t.Context(), 10)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if r.lost > 0 {
-		t.Errorf("%d of 10 holders lost their locks, want none", r.lost)
+		t.Errorf("%d of 10 clients lost their locks or places, want none", r.lost)
 	}
 	if r.meanConnections < 1 {
 		t.Errorf("a holder opened %v connections on average, want at least 1, because every node was restarted", r.meanConnections)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -18,6 +19,7 @@ import (
 // The values of -faults.
 const (
 	faultKill    = "kill"    // SIGKILL of the leader
+	faultHang    = "hang"    // SIGSTOP of the leader
 	faultRestart = "restart" // a rolling restart that begins with the leader
 )
 
@@ -30,18 +32,19 @@ const (
 
 // trial measures one fault on a fresh cluster.
 type trial struct {
-	conchBinary string
-	newService  func(*deployment) service
-	fault       string
-	millicores  int
+	conchBinary  string
+	newService   func(*deployment) service
+	fault        string
+	millicores   int
+	withStandbys bool
 }
 
 // result is the outcome of a trial.
 type result struct {
-	lost            int
+	lost            int     // locks, and places in a queue
 	lostBeforeFault bool    // the nodes cannot serve the fleet at all, so no fault was injected
 	meanConnections float64 // new connections per client, from the fault on
-	maxConnections  int
+	maxConnections  int     // 0 if only the nodes count connections
 	faultTime       time.Duration
 
 	// These costs are measured before the fault.
@@ -87,11 +90,50 @@ func (t trial) run(ctx context.Context, clients int) (r result, err error) {
 	if err != nil || r.lostBeforeFault {
 		return r, err
 	}
-	holders.takeConnections()
+	sessions, err := listSessions(ctx, s)
+	if err != nil {
+		return r, err
+	}
+	if len(sessions) != clients {
+		return r, fmt.Errorf("the cluster has %d sessions before the fault, want one for each client", len(sessions))
+	}
+	if _, _, err := takeConnections(ctx, s, holders); err != nil {
+		return r, err
+	}
 	r.faultTime, err = t.observeFault(ctx, d, s, holders, leader)
 	r.lost = holders.countLost()
-	r.meanConnections, r.maxConnections = holders.takeConnections()
+	if t.fault == faultHang {
+		d.nodes[leader].Kill() // The hung node cannot report its connections.
+	}
+	if err := errors.Join(err, d.limitCPU(0)); err != nil {
+		return r, err
+	}
+	r.meanConnections, r.maxConnections, err = takeConnections(ctx, s, holders)
+	if err != nil || r.lost > 0 {
+		return r, err
+	}
+	// A standby whose session has expired queues again without an error, but has lost its place.
+	remaining, err := listSessions(ctx, s)
+	r.lost = len(slices.DeleteFunc(sessions, func(id uint64) bool { return slices.Contains(remaining, id) }))
 	return r, err
+}
+
+func listSessions(ctx context.Context, s service) (ids []uint64, err error) {
+	err = retry(ctx, func(ctx context.Context) (err error) {
+		ids, err = s.listSessions(ctx)
+		return err
+	})
+	return ids, err
+}
+
+// takeConnections returns the mean and the maximum of the connections that a client has opened since the previous call.
+func takeConnections(ctx context.Context, s service, holders fleet) (mean float64, most int, err error) {
+	if programs, ok := s.(*programService); ok {
+		accepted, err := programs.takeAccepted(ctx)
+		return accepted / float64(len(holders)), 0, err
+	}
+	mean, most = holders.takeConnections()
+	return mean, most, nil
 }
 
 // measureSteadyState connects the fleet, then limits the nodes' CPU, and measures what the fleet costs without a fault.
@@ -104,7 +146,7 @@ func (t trial) measureSteadyState(ctx context.Context, d *deployment, s service,
 	if err != nil {
 		return r, err
 	}
-	if err := holders.connect(ctx, s, d.endpoints(leader)); err != nil {
+	if err := holders.connect(ctx, s, d.endpoints(leader), t.withStandbys); err != nil {
 		return r, err
 	}
 	if err := errors.Join(sleep(ctx, settleTime), d.limitCPU(t.millicores)); err != nil {
@@ -158,14 +200,24 @@ func (t trial) observeFault(parent context.Context, d *deployment, s service, ho
 		_ = sleep(ctx, ttl)
 	})
 	began := time.Now()
-	if t.fault == faultKill {
-		d.nodes[leader].Kill()
-	} else if err := t.restartNodes(ctx, d, s, leader); err != nil && ctx.Err() == nil {
+	if err := t.injectFault(ctx, d, s, leader); err != nil && ctx.Err() == nil {
 		return 0, err
 	}
 	took := time.Since(began)
 	_ = sleep(ctx, observationTime) // Only the end of the parent is an error.
 	return took, parent.Err()
+}
+
+func (t trial) injectFault(ctx context.Context, d *deployment, s service, leader int) error {
+	switch t.fault {
+	case faultKill:
+		d.nodes[leader].Kill()
+		return nil
+	case faultHang:
+		return d.nodes[leader].Signal(syscall.SIGSTOP)
+	default:
+		return t.restartNodes(ctx, d, s, leader)
+	}
 }
 
 // restartNodes restarts each node as soon as the health check allows it, and then waits until the cluster is healthy again.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 // driver is a process that runs lock cycles with one client. It answers each line "CALLERS SECONDS" with a line that has the number of
 // cycles and the seconds that they took.
 type driver struct {
-	style   string // threads, asyncio or aetcd in Python, and node or etcd3 in Node
+	style   string // threads, asyncio, redis-threads, redis-asyncio or aetcd in Python, and node or etcd3 in Node
 	library string // the path of the client
 	nodes   *deployment
 
@@ -32,12 +31,11 @@ type driver struct {
 
 func (d *driver) start(ctx context.Context) error {
 	endpoints := strings.Join(d.nodes.endpoints, ",")
-	d.cmd = exec.CommandContext(ctx, "python3", "-B", "httpclients/cycles.py", d.style, endpoints)
+	d.cmd = exec.CommandContext(ctx, "python3", "-B", "clients/cycles.py", d.style, endpoints)
 	if d.style == "node" || d.style == "etcd3" {
-		d.cmd = exec.CommandContext(ctx, "node", "--no-deprecation", "httpclients/cycles.mjs", d.style, endpoints, d.library)
+		d.cmd = exec.CommandContext(ctx, "node", "--no-deprecation", "clients/cycles.mjs", d.style, endpoints, d.library)
 	}
-	env := slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "CONCH_") })
-	d.cmd.Env, d.cmd.Stderr = append(env, "PYTHONPATH="+d.library, "CONCH_CACERT="+d.nodes.caFile), os.Stderr
+	d.cmd.Env, d.cmd.Stderr = environmentWith(append(d.nodes.clientEnv(), "PYTHONPATH="+d.library)), os.Stderr
 	input, err := d.cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -70,10 +68,10 @@ func (d *driver) run(callers int, length time.Duration) (cycles, seconds float64
 	return cycles, seconds, nil
 }
 
-// measure adds one round. Many callers warm up first, because an idle client has ended most of its threads and connections.
+// measure adds one round. Many callers warm up first, because an idle client may have closed its connections.
 func (d *driver) measure(callers int, window time.Duration) error {
 	if callers > 1 {
-		if _, _, err := d.run(callers, window); err != nil {
+		if _, _, err := d.run(callers, window/3); err != nil {
 			return err
 		}
 	}

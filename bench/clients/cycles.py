@@ -1,6 +1,7 @@
 """Runs lock cycles for the benchmark: cycles.py STYLE ENDPOINTS. driver.go describes its input and output."""
 
 import asyncio
+import functools
 import importlib
 import os
 import sys
@@ -55,6 +56,9 @@ def main() -> None:
     loop = asyncio.new_event_loop()
     if style == "aetcd":
         lock = loop.run_until_complete(connect_aetcd(endpoints.split(",")[0]))
+    elif style.startswith("redis"):
+        redis: Any = importlib.import_module("redis" if style == "redis-threads" else "redis.asyncio")
+        lock = functools.partial(redis.Redis.from_url(f"redis://{endpoints}").lock, timeout=10)
     else:
         conch = importlib.import_module("conch")
         lock = (conch.Client if style == "threads" else conch.AsyncClient)(endpoints).lock
@@ -62,7 +66,10 @@ def main() -> None:
         callers, seconds = line.split()
         names, began = [f"{os.getpid()}/{caller}" for caller in range(int(callers))], time.monotonic()
         end = began + float(seconds)
-        cycles = cycle_in_threads(lock, names, end) if style == "threads" else loop.run_until_complete(cycle_in_tasks(lock, names, end))
+        if style.endswith("threads"):
+            cycles = cycle_in_threads(lock, names, end)
+        else:
+            cycles = loop.run_until_complete(cycle_in_tasks(lock, names, end))
         print(cycles, time.monotonic() - began, flush=True)
 
 

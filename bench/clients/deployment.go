@@ -6,14 +6,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
-	"io"
-	"net/http"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
@@ -26,23 +27,40 @@ const (
 	etcdServer  server = "etcd"
 )
 
+const (
+	nodeCount    = 3
+	startTimeout = time.Minute
+)
+
 // leaderMetric matches the metrics of the Raft leader of either system.
 var leaderMetric = regexp.MustCompile(`(?m)^(etcd_server_is_leader|conch_raft_role\{.*role="leader".*\}) 1$`)
 
-// deployment is three nodes on loopback, with default settings. With TLS, the connections between the nodes have it too.
+// deployment is three nodes on loopback, with default settings. With TLS, the connections between the nodes have it too, and Conch
+// checks access tokens.
 type deployment struct {
 	nodes     []*process.Process
 	endpoints []string // the Raft leader first
 	scheme    string   // http:// or https://
-	caFile    string   // empty without TLS
+
+	// These fields are empty without TLS.
+	caFile                          string
+	tls                             *tls.Config
+	adminTokenFile, clientTokenFile string
 }
 
 func (b *benchmark) startCluster(ctx context.Context, s server, withTLS bool) (*deployment, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
 	d := &deployment{scheme: "http://"}
 	if withTLS {
-		d.scheme, d.caFile = "https://", filepath.Join(b.dir, "nodes-ca.pem")
+		d.scheme, d.caFile, d.tls = "https://", filepath.Join(b.dir, "nodes-ca.pem"), &tls.Config{RootCAs: x509.NewCertPool()}
+		ca, err := os.ReadFile(d.caFile)
+		if err != nil {
+			return nil, err
+		}
+		d.tls.RootCAs.AppendCertsFromPEM(ca)
 	}
-	placements, err := system.PlaceOnLoopback(3, nil)
+	placements, err := system.PlaceOnLoopback(nodeCount, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -61,11 +79,62 @@ func (b *benchmark) startCluster(ctx context.Context, s server, withTLS bool) (*
 		}
 		d.nodes, d.endpoints = append(d.nodes, node), append(d.endpoints, at.Client)
 	}
-	if err := system.Until(ctx, d.putLeaderFirst); err != nil {
+	err = system.Until(ctx, d.putLeaderFirst)
+	if err == nil && withTLS && s == conchServer {
+		err = d.enableAuthentication(ctx, b.conchBinary, dir)
+	}
+	if err != nil {
 		d.close()
 		return nil, fmt.Errorf("%s does not serve: %w", s, err)
 	}
 	return d, nil
+}
+
+func (d *deployment) enableAuthentication(ctx context.Context, conch, dir string) error {
+	admin, client := filepath.Join(dir, "admin.token"), filepath.Join(dir, "client.token")
+	err := errors.Join(
+		runCommand(ctx, d.clientEnv(), conch, "auth", "enable", "--now", "--data-dir", filepath.Join(dir, nodeName(0)), "--out", admin),
+		runCommand(ctx, d.clientEnv(), conch, "--credential-file", admin, "auth", "credential", "create", "bench", "--out", client),
+		runCommand(ctx, d.clientEnv(), conch, "--credential-file", admin, "auth", "grant", "add", "client", "bench"))
+	d.adminTokenFile, d.clientTokenFile = admin, client
+	return err
+}
+
+// clientEnv returns the variables that configure a client.
+func (d *deployment) clientEnv() []string {
+	return []string{
+		"CONCH_ENDPOINTS=" + strings.Join(d.endpoints, ","), "CONCH_CACERT=" + d.caFile, "CONCH_CREDENTIAL_FILE=" + d.clientTokenFile,
+	}
+}
+
+// startRedis starts one server without TLS, which writes nothing to a disk.
+func (b *benchmark) startRedis(ctx context.Context) (*deployment, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	addresses, err := process.Addresses(1)
+	if err != nil {
+		return nil, err
+	}
+	host, port, _ := strings.Cut(addresses[0], ":")
+	node, err := process.Start(process.Spec{
+		Name: "redis", Path: "redis-server", Log: filepath.Join(b.dir, "redis.log"), Dir: b.dir,
+		Args: []string{"--bind", host, "--port", port, "--save", ""},
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = system.Until(ctx, func(ctx context.Context) error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addresses[0])
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	if err != nil {
+		node.Kill()
+		return nil, node.Complaint("it does not serve")
+	}
+	return &deployment{nodes: []*process.Process{node}, endpoints: addresses}, nil
 }
 
 func nodeName(node int) string { return fmt.Sprint("n", node+1) }
@@ -101,38 +170,16 @@ func (d *deployment) putLeaderFirst(ctx context.Context) error {
 		if !node.Running() {
 			return node.Complaint("it does not serve")
 		}
-		metrics, err := d.readMetrics(ctx, d.endpoints[i])
+		metrics, err := process.ReadMetrics(ctx, d.endpoints[i], d.tls, "")
 		if err != nil {
 			return err
 		}
-		if leaderMetric.Match(metrics) {
+		if leaderMetric.MatchString(string(metrics)) {
 			d.endpoints = slices.Concat(d.endpoints[i:], d.endpoints[:i])
 			return nil
 		}
 	}
 	return fmt.Errorf("none of the nodes %v leads", d.endpoints)
-}
-
-func (d *deployment) readMetrics(ctx context.Context, endpoint string) ([]byte, error) {
-	authorities := x509.NewCertPool()
-	if d.caFile != "" {
-		ca, err := os.ReadFile(d.caFile)
-		if err != nil {
-			return nil, err
-		}
-		authorities.AppendCertsFromPEM(ca)
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, d.scheme+endpoint+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities}, DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	return io.ReadAll(response.Body)
 }
 
 func (d *deployment) close() { process.KillAll(d.nodes) }
