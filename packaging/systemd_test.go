@@ -94,8 +94,7 @@ func rebootLeader(t *testing.T, leader, standby *machine) {
 	for _, m := range []*machine{leader, standby} {
 		m.write(t, "/srv/app", leaderProgram)
 		m.write(t, "/etc/systemd/system/app.service", firstExample(t, "docs/jobs.md", "ini"))
-		m.write(t, "/etc/systemd/system/app.service.d/url.conf", "[Service]\nEnvironmentFile=/etc/conch-cron.env\n")
-		m.run(t, "systemctl enable --now app")
+		m.run(t, "cp /etc/conch-cron.env /etc/app.env; systemctl enable --now app")
 		m.await(t, "test -s /shared/started-m1")
 	}
 	standby.await(t, "journalctl --unit app | grep 'in line'")

@@ -12,7 +12,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -34,14 +33,14 @@ func main() {
 	flag.Parse()
 	log.SetFlags(0)
 	log.SetPrefix(*name + " ")
-	endpoints := os.Getenv("CONCH_ENDPOINTS")
-	if endpoints == "" {
-		endpoints = "127.0.0.1:7654"
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
 	}
+	cfg.Name = *name
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	var err error
-	w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: *name})
+	w.client, err = sdk.Dial(ctx, cfg)
 	if err != nil {
 		log.Fatal(err)
 	}

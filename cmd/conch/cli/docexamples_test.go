@@ -43,6 +43,8 @@ const shellPrelude = `fpath=(- .)
 shopt -s expand_aliases
 cat() { [[ $1 == reboot.handle ]] && echo "$HANDLE"; }
 sudo() { "$@"; }
+in_container() { [[ $* == *exec*' conch '* ]] || return 0; local words=$*; conch ${words##* conch }; }
+alias docker=in_container kubectl=in_container
 kill() { :; } # A killed conch would leave an incomplete record.
 alias sleep='break; :'
 `

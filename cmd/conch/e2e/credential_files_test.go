@@ -34,7 +34,8 @@ func TestPythonAndNodeClientsAcceptBOMAndRejectUTF16InCredentialFiles(t *testing
 			programs.Require(t, client.name)
 			for _, x := range []struct{ what, token, authority, want string }{
 				{"plain text", token + "\n", authority, "ACCEPTED"},
-				{"a byte-order mark and CRLF", "\ufeff" + token + " \r\n", "\ufeff" + strings.ReplaceAll(authority, "\n", "\r\n"), "ACCEPTED"},
+				{"a byte-order mark and CRLF", "\ufeff" + token + " \r\n",
+					"\ufeff" + strings.ReplaceAll(authority, "\n", "\r\n"), "ACCEPTED"},
 				{"UTF-16", wide(token + "\r\n"), authority, "must be text in UTF-8"},
 			} {
 				dir := t.TempDir()

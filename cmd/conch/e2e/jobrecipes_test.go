@@ -97,7 +97,7 @@ func (r *recipe) writeExecutable(name, text string) string {
 // localizeText replaces the addresses and paths in a recipe with the test's own.
 func (r *recipe) localizeText(text string) string {
 	text = strings.NewReplacer(
-		"10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", strings.Join(r.cluster.Endpoints(), ","),
+		"CONCH_URL=conch://…", "CONCH_ENDPOINTS="+strings.Join(r.cluster.Endpoints(), ","),
 		"/usr/bin/conch", binary, "PATH=/usr/local/bin", "PATH="+r.dir,
 	).Replace(text)
 	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string {
