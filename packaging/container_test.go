@@ -226,6 +226,16 @@ func (m *machine) expect(t *testing.T, script, want string) {
 	}
 }
 
+// expectPart runs a script, which must succeed and print a text.
+func (m *machine) expectPart(t *testing.T, script, want string) {
+	t.Helper()
+	got := m.run(t, script)
+	t.Logf("%s\n%s", script, got)
+	if !strings.Contains(got, want) {
+		t.Errorf("%s printed %q, want it to contain %q", script, got, want)
+	}
+}
+
 // write creates a file in the machine, which may be powered off. A script is made executable.
 func (m *machine) write(t *testing.T, path, text string) {
 	t.Helper()
