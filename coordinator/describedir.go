@@ -12,7 +12,7 @@ import (
 // DataDirInfo describes a data directory. It is the zero value for a directory that no node has used.
 type DataDirInfo struct {
 	Node  string   // the name of the node that owns the directory
-	Cells []string // the cells that have a subdirectory
+	Cells []string // the cells that the node hosts, beginning with the default cell
 	// WasMember is true once a node has run in a cluster with this directory. It is false after a restore, and while a node waits for
 	// its cluster.
 	WasMember bool
@@ -25,5 +25,5 @@ func DescribeDataDir(dir string) (DataDirInfo, error) {
 		return DataDirInfo{}, nil
 	}
 	members, _ := datadir.ReadMemberAddresses(disk.OS{}, dir) // only a member writes the file
-	return DataDirInfo{Node: node, Cells: cells, WasMember: len(members) > 0}, err
+	return DataDirInfo{Node: node, Cells: append([]string{DefaultCell}, cells...), WasMember: len(members) > 0}, err
 }

@@ -99,15 +99,15 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 	return d, nil
 }
 
-// ReadOwner returns the name of the node that owns a data directory, and the cells that have a subdirectory there. It takes no lock.
+// ReadOwner returns the name of the node that owns a data directory, and the cells of the managed groups whose data it has. It takes
+// no lock.
 func ReadOwner(filesystem disk.FS, dir string) (node string, cells []string, err error) {
-	owner, err := (&dataDir{fs: filesystem, path: dir}).readIdentity()
-	if err != nil {
-		return "", nil, err
-	}
-	cells, err = filesystem.List(path.Join(dir, cellsDir))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+	d := &dataDir{fs: filesystem, path: dir}
+	owner, err := d.readIdentity()
+	for _, x := range d.stored.Incarnations {
+		if x.Begun && !x.Condemned {
+			cells = append(cells, x.Cell)
+		}
 	}
 	return owner.Name, cells, err
 }

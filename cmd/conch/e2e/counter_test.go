@@ -118,6 +118,37 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 	return updates, stop
 }
 
+// startCounterLoad starts a few commands that increment the counter in dir under a lock, each with the variables that env then returns.
+// stop returns how many have succeeded.
+func startCounterLoad(t *testing.T, c *cluster.Cluster, dir string, env func() []string) (stop func() int) {
+	var stopped atomic.Bool
+	var succeeded atomic.Int64
+	var wg sync.WaitGroup
+	for range 3 {
+		wg.Go(func() {
+			for !stopped.Load() {
+				got := runConch(timeoutContext(t, time.Minute), dir, env(), "lock", "counter",
+					endpointsFlag(c), "--", "sh", "-c", incrementScript)
+				if t.Context().Err() != nil {
+					return // the test has already failed
+				}
+				if got.code != 0 {
+					t.Errorf("conch lock exited with code %d, want 0: %s", got.code, got.errors)
+					return
+				}
+				succeeded.Add(1)
+			}
+		})
+	}
+	stop = func() int {
+		stopped.Store(true)
+		wg.Wait()
+		return int(succeeded.Load())
+	}
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
 // TestUpdatesAreLostWithoutLock checks that the test setup detects lost updates: without the lock, the same commands must lose
 // some.
 func TestUpdatesAreLostWithoutLock(t *testing.T) {

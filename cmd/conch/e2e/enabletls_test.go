@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -42,7 +41,7 @@ func TestTLSCanBeEnabledOnRunningClusterUnderLoad(t *testing.T) {
 	d.run("certs", "create", "--dir", d.certs, "--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1", "--node", "n3=127.0.0.1")
 	d.run("cells", "create", "second", endpointsFlag(d.cluster))
 	counter := newCounterDir(t)
-	stopLoad := d.startLoad(counter)
+	stopLoad := startCounterLoad(t, d.cluster, counter, d.clientEnv)
 	releasePlain := d.hold("plain", nil)
 
 	d.restartAll(restarts[0])
@@ -155,36 +154,6 @@ func (d *tlsDrill) restartAll(flags []string) {
 		must(d.t, n.Start())
 	}
 	d.await("status", "--check")
-}
-
-// startLoad starts commands that increment the counter in dir under a lock. stop returns how many have succeeded.
-func (d *tlsDrill) startLoad(dir string) (stop func() int) {
-	var stopped atomic.Bool
-	var succeeded atomic.Int64
-	var wg sync.WaitGroup
-	for range 3 {
-		wg.Go(func() {
-			for !stopped.Load() {
-				got := runConch(timeoutContext(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter",
-					endpointsFlag(d.cluster), "--", "sh", "-c", incrementScript)
-				if d.t.Context().Err() != nil {
-					return // the test has already failed
-				}
-				if got.code != 0 {
-					d.t.Errorf("conch lock exited with code %d, want 0: %s", got.code, got.errors)
-					return
-				}
-				succeeded.Add(1)
-			}
-		})
-	}
-	stop = func() int {
-		stopped.Store(true)
-		wg.Wait()
-		return int(succeeded.Load())
-	}
-	d.t.Cleanup(func() { stop() })
-	return stop
 }
 
 // hold acquires a lock in both cells. release fails the test if a lock was lost, and closes the clients.

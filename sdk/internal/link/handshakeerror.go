@@ -8,8 +8,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/conch-lock/conch/internal/clusterurl"
 	"storj.io/drpc"
+
+	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 // handshakeError replaces the text of an error by its likely cause and remedy. The text omits the connection's addresses, so that the same
@@ -25,8 +26,9 @@ func (e *handshakeError) Unwrap() error { return e.cause }
 // explainHandshakeError names the remedy if an error suggests a wrong port or wrong TLS settings.
 func explainHandshakeError(err error, secure *tls.Config) error {
 	const (
-		caSetting = "--cacert or CONCH_CACERT"
-		checkPort = "check that this is a Conch client port"
+		caSetting  = "--cacert or CONCH_CACERT"
+		urlSetting = clusterurl.Variable + " to a URL from conch access"
+		checkPort  = "check that this is a Conch client port"
 	)
 	if clusterurl.IsWrongKey(secure, err) {
 		return clusterurl.ErrWrongKey
@@ -37,7 +39,7 @@ func explainHandshakeError(err error, secure *tls.Config) error {
 	}
 	checkTLS := "if the node does not use TLS, remove " + tlsSetting + ", or else "
 	if secure == nil {
-		checkTLS = "if the node uses TLS, set " + caSetting + ", or else "
+		checkTLS = "if the node uses TLS, set " + urlSetting + ", or " + caSetting + ", or else "
 	}
 	var text string
 	switch {
@@ -48,7 +50,8 @@ func explainHandshakeError(err error, secure *tls.Config) error {
 	case errors.As(err, new(tls.RecordHeaderError)):
 		text = "the other side does not use TLS: remove " + tlsSetting + ", or " + checkPort
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		text = "TLS handshake failed: certificate signed by unknown authority: set " + caSetting + " to this cluster's CA certificate"
+		text = "TLS handshake failed: certificate signed by unknown authority: set " + caSetting +
+			" to this cluster's CA certificate, or " + urlSetting
 	case errors.As(err, new(x509.HostnameError)):
 		text = err.Error() + ": use an address that the certificate names"
 	case strings.HasSuffix(err.Error(), "tls: certificate required"): // Package tls exports no type for a received alert.

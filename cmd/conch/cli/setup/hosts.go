@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -48,6 +49,7 @@ func parseHosts(args []string, ports []int) (*hostList, error) {
 	if len(list.args) == 0 {
 		return nil, app.UsageErrorf("HOST is missing: list the addresses of all nodes, including this machine")
 	}
+	var peers []config.Node
 	for i, arg := range list.args {
 		name, host, isNamed := strings.Cut(arg, "=")
 		if !isNamed {
@@ -61,7 +63,10 @@ func parseHosts(args []string, ports []int) (*hostList, error) {
 		if !config.IsHost(host) || net.ParseIP(host).IsUnspecified() {
 			return nil, app.UsageErrorf("argument %d must be a machine's IP address or DNS name, without a port: set ports with --ports", i+1)
 		}
-		list.nodes = append(list.nodes, node{name, host})
+		list.nodes, peers = append(list.nodes, node{name, host}), append(peers, config.Node{Name: name, Peer: list.peerAddress(host)})
+	}
+	if wrong, ok := errors.AsType[*config.Error](config.CheckNodes(peers)); ok {
+		return nil, app.UsageErrorf("the list of hosts is invalid: %s", wrong.Requirement)
 	}
 	return list, nil
 }
