@@ -65,7 +65,7 @@ func TestUnreachableWebUIErrorSuggestsEndpointsFlag(t *testing.T) {
 	a.PrintError(fmt.Errorf("%w: connection refused", app.ErrWebUIUnreachable), "conch ui")
 	if !strings.Contains(
 		messages.String(),
-		"cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS",
+		"cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set CONCH_URL, --endpoints or CONCH_ENDPOINTS",
 	) {
 		t.Errorf("the error is %q, want the cause and a hint to set --endpoints or CONCH_ENDPOINTS", messages.String())
 	}

@@ -110,7 +110,7 @@ func (a *App) PrintError(err error, path string) {
 		note = "; start the nodes, or correct the addresses in CONCH_URL"
 	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) && !a.Global.usesURL &&
 		slices.Equal(a.Global.Endpoints, []string{DefaultEndpoint}):
-		note = "; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS"
+		note = "; if the cluster runs elsewhere, set CONCH_URL, --endpoints or CONCH_ENDPOINTS"
 	case isRefusedEverywhere(err):
 		note = "; start the nodes, or correct --endpoints or CONCH_ENDPOINTS"
 	}
