@@ -1,4 +1,4 @@
-// Package callers runs lock requests and watches in a process of each client library, with default settings.
+// Package callers runs lock requests and watches in a process of each client library, with TLS and otherwise default settings.
 //
 // A program reads lines "ID CLIENT OPERATION NAME", and starts a call for each. Calls with the same CLIENT share one client, which the
 // CONCH_ variables configure. The program prints "ID ready" when the call has its lock or has seen a value, and "ID ended REASON" when

@@ -97,8 +97,12 @@ func (t trial) run(ctx context.Context, clients int) (r result, err error) {
 	if len(sessions) != clients {
 		return r, fmt.Errorf("the cluster has %d sessions before the fault, want one for each client", len(sessions))
 	}
-	if _, _, err := takeConnections(ctx, s, holders); err != nil {
+	opened, _, err := takeConnections(ctx, s, holders)
+	if err != nil {
 		return r, err
+	}
+	if opened < 1 {
+		return r, fmt.Errorf("a client has opened %.2f connections on average, want connections of its own", opened)
 	}
 	r.faultTime, err = t.observeFault(ctx, d, s, holders, leader)
 	r.lost = holders.countLost()
@@ -140,6 +144,9 @@ func takeConnections(ctx context.Context, s service, holders fleet) (mean float6
 func (t trial) measureSteadyState(ctx context.Context, d *deployment, s service, holders fleet, leader int) (r result, err error) {
 	r.handshakeCPU, err = measureHandshake(ctx, d, (leader+1)%nodeCount)
 	if err != nil {
+		return r, err
+	}
+	if _, _, err := takeConnections(ctx, s, holders); err != nil {
 		return r, err
 	}
 	empty, err := process.Each(d.nodes)
