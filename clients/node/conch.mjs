@@ -3819,13 +3819,13 @@ const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 /** The modules that the engine may require. @type {Record<string, unknown>} */
 const engineModules = { crypto, dns, fs, net, os, path, timers, tls, util };
 
-/** Returns the program of the worker. It uses import, because only Node gives such a program require. */
+/** Returns the program of the worker. Only Node gives such a program require, and import would load every lazy part of a module. */
 const workerProgram = () => `
-  const names = ${JSON.stringify([...Object.keys(engineModules), "worker_threads"])};
-  Promise.all(names.map((name) => import("node:" + name))).then((modules) => {
-    const { port, ...callers } = modules.at(-1).workerData;
+  import("node:module").then(({ createRequire }) => {
+    const require = createRequire("/");
+    const { port, ...callers } = require("node:worker_threads").workerData;
     const engine = {};
-    ((require, exports) => { ${engineText} })((name) => modules[names.indexOf(name.slice("node:".length))], engine);
+    ((exports) => { ${engineText} })(engine);
     const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
     port.postMessage([{ id: 0, type: "ready" }]);
