@@ -218,6 +218,12 @@ export class Router {
     return hasSessions ? Math.min(Math.max(minStepMs, shortestTtlMs / 10), maxStepMs) : minStepMs;
   }
 
+  /** Returns the time until the next dial. Near a deadline, it is short enough to pass several hung nodes. @param {number} time */
+  #dialPauseMs(time) {
+    const stepMs = this.#stepMs();
+    return this.#engine.renewals.earliestDeadline() - time < 3 * stepMs ? minStepMs : stepMs;
+  }
+
   /** Returns when the probe in flight starts a search. @param {Link} link @param {number} time */
   #overdueAt(link, time) {
     const stepMs = this.#stepMs();
@@ -235,7 +241,7 @@ export class Router {
     for (const link of standbys) link.probe();
     this.#isSearching = true;
     this.#searchDials = 0;
-    if (standbys.length) this.#dialAt = time + 2 * this.#stepMs(); // the standby may have to wait for an election
+    if (standbys.length) this.#dialAt = time + 2 * this.#dialPauseMs(time); // the standby may have to wait for an election
     if (this.outageBeganAt !== Infinity) return;
     this.outageBeganAt = this.current?.probedAt ?? time;
     this.#engine.dispatcher.expireAt(time);
@@ -254,7 +260,7 @@ export class Router {
     }
     const isFirst = !this.#links.length && !this.#engine.renewals.hasSessions && !this.rejection && all.every(({ failures }) => !failures);
     const balancerMs = ++this.#searchDials < maxBalancerLinks ? balancerStepMs : silenceTimeoutMs / 2;
-    this.#dialAt = time + (isBalancer ? balancerMs : this.#stepMs());
+    this.#dialAt = time + (isBalancer ? balancerMs : this.#dialPauseMs(time));
     const link = this.#dial(address, false);
     if (!link || !isFirst) return;
     // Requests travel behind Hello, which saves a round trip. They may do so on only one connection.
