@@ -25,7 +25,7 @@ func largestRecord() Record {
 	r.declared = &declaration{
 		Cron: r.Last().Cron, Zone: r.Last().Zone, GraceMillis: 1 << 34, Since: at.Add(time.Hour), Overdue: at, Missed: 1 << 30,
 	}
-	NoteRejectedCrontab(&r, escaped(256), at)
+	SetUnsupported(&r, escaped(256), escaped(256), at, time.Minute)
 	StartPause(&r, at, 0, escaped(256), escaped(256))
 	return r
 }

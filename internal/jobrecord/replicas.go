@@ -10,12 +10,16 @@ import (
 const (
 	// rejectionTTL is how long a rejected crontab is reported after its replica has last confirmed the rejection.
 	rejectionTTL = 3 * time.Minute
+	// maxUnsupportedBytes limits the text that names an unsupported setting.
+	maxUnsupportedBytes = 100
 	// maxStandbys limits the replicas that a record lists as waiting.
 	maxStandbys = 8
 )
 
-// rejection says that a replica still schedules the job from an earlier version of its crontab.
+// rejection says that a replica still schedules the job from an earlier version of its crontab, or cannot follow the job's line.
 type rejection struct {
+	// Cause names the setting that the replica cannot follow. It is empty if the replica rejects the whole file.
+	Cause string    `json:"cause,omitempty"`
 	Host  string    `json:"host"`
 	Until time.Time `json:"until"`
 
@@ -25,13 +29,33 @@ type rejection struct {
 // NoteRejectedCrontab records or confirms that a host rejects its edited crontab. It reports whether the record has changed.
 func NoteRejectedCrontab(r *Record, host string, now time.Time) bool {
 	old := r.notes.Rejected
-	if old != nil && old.Until.Sub(now) > rejectionTTL*2/3 {
+	if old != nil && old.Cause == "" && old.Until.Sub(now) > rejectionTTL*2/3 {
 		return false
 	}
 	r.notes.Rejected = &rejection{Host: TruncateText(host), Until: now.Add(rejectionTTL).UTC()}
 	if old != nil && old.Host == r.notes.Rejected.Host {
 		r.notes.Rejected.unknown = old.unknown
 	}
+	return true
+}
+
+// SetUnsupported records or confirms that a host cannot follow a setting of the job, or removes the host's note if cause is empty. The host
+// calls it once in each interval. It reports whether the record has changed.
+func SetUnsupported(r *Record, host, cause string, now time.Time, interval time.Duration) bool {
+	ttl := max(rejectionTTL, 4*interval)
+	old, note := r.notes.Rejected, rejection{Cause: clonePrefix(cause, maxUnsupportedBytes), Host: TruncateText(host), Until: now.Add(ttl).UTC()}
+	isOwn := old != nil && old.Cause != "" && old.Host == note.Host
+	switch {
+	case cause == "":
+		return isOwn && ClearRejectedCrontab(r, host)
+	case isOwn && old.Cause == note.Cause && old.Until.Sub(now) > ttl*2/3:
+		return false
+	case isOwn:
+		note.unknown = old.unknown
+	case old != nil && old.Until.Sub(now) > ttl/3: // Whoever wrote that note still confirms it.
+		return false
+	}
+	r.notes.Rejected = &note
 	return true
 }
 

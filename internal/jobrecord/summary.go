@@ -133,7 +133,9 @@ func shortenNotes(n notes) notes {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}
 	if n.Rejected != nil {
-		short.Rejected = &rejection{Host: clonePrefix(n.Rejected.Host, maxTextBytes), Until: n.Rejected.Until}
+		short.Rejected = &rejection{
+			Cause: clonePrefix(n.Rejected.Cause, maxUnsupportedBytes), Host: clonePrefix(n.Rejected.Host, maxTextBytes), Until: n.Rejected.Until,
+		}
 	}
 	return short
 }
@@ -229,7 +231,7 @@ func (s *Summary) SkippedDue(now time.Time) time.Time {
 	return time.Time{}
 }
 
-// HasRejectedCrontab reports whether a replica schedules the job from an earlier version of its crontab.
+// HasRejectedCrontab reports whether a replica schedules the job from an earlier version of its crontab, or cannot follow its line.
 func (s *Summary) HasRejectedCrontab(now time.Time) bool {
 	return s.notes.Rejected != nil && now.Before(s.notes.Rejected.Until)
 }
@@ -238,6 +240,9 @@ func (s *Summary) HasRejectedCrontab(now time.Time) bool {
 func (s *Summary) DescribeRejectedCrontab(now time.Time) string {
 	if !s.HasRejectedCrontab(now) {
 		return ""
+	}
+	if note := s.notes.Rejected; note.Cause != "" {
+		return fmt.Sprintf("has a setting that the replica on %q cannot follow: %q", note.Host, note.Cause)
 	}
 	return fmt.Sprintf("is in a crontab that a replica cannot reload on %q", s.notes.Rejected.Host)
 }

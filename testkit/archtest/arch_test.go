@@ -163,7 +163,7 @@ var direction = []struct {
 // commandImports lists what a package of the conch binary may import, in addition to own.
 func commandImports(own ...string) []string {
 	return append(own, "cmd/conch/atomicfile", "cmd/conch/backup", "cmd/conch/certificates",
-		"cmd/conch/child", "cmd/conch/config", "cmd/conch/crontab",
+		"cmd/conch/child", "cmd/conch/config", "cmd/conch/cronmail", "cmd/conch/crontab",
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "frontend/etcd/...", "frontend/httpapi", "frontend/zookeeper/...",
 		"frontend/redis/...", "frontend/consul/...", "frontend/terraform",

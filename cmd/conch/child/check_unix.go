@@ -13,9 +13,11 @@ import (
 // shellCommand returns a command that runs line with sh, in its own process group.
 func shellCommand(ctx context.Context, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = ownProcessGroup()
 	return cmd
 }
+
+func ownProcessGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 // killProcessGroup kills what is left of a process group. It reaps the members that this process has adopted as a subreaper,
 // which would otherwise accumulate as zombies.

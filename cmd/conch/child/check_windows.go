@@ -13,5 +13,7 @@ func shellCommand(ctx context.Context, line string) *exec.Cmd {
 	return cmd
 }
 
+func ownProcessGroup() *syscall.SysProcAttr { return nil }
+
 // killProcessGroup does nothing, because Windows has no process groups that can be killed.
 func killProcessGroup(int) {}

@@ -26,7 +26,7 @@ type Report struct {
 // Link is a Pool's connection to one of its processes.
 type Link struct{ conn *net.UnixConn }
 
-// Receive returns the process's next report. ok is false once the process has exited.
+// Receive returns the process's next report. ok is false once the process has exited, or has called [PoolLink.End].
 func (l *Link) Receive() (r Report, ok bool) {
 	err := binary.Read(l.conn, binary.LittleEndian, &r)
 	return r, err == nil
@@ -46,6 +46,14 @@ type PoolLink struct {
 	Stop <-chan struct{}
 
 	reports io.Writer
+	end     func()
+}
+
+// End makes [Link.Receive] return as if the process had exited. It does nothing if l is nil.
+func (l *PoolLink) End() {
+	if l != nil {
+		l.end()
+	}
 }
 
 // Send reports to the Pool. It does nothing if l is nil.

@@ -25,16 +25,17 @@ type commandOutput struct {
 	copiers        []*outputCopier
 }
 
-// openOutput starts the copiers that the options need. The copies may be nil.
-func openOutput(options Output, stdoutCopy, stderrCopy io.Writer) (*commandOutput, error) {
+// openOutput starts the copiers that a Spec needs.
+func openOutput(s *Spec) (*commandOutput, error) {
 	o := &commandOutput{stdout: os.Stdout, stderr: os.Stderr}
+	options, stdoutCopy, stderrCopy := s.Output, joinWriters(s.StdoutCopy, s.OutputCopy), joinWriters(s.StderrCopy, s.OutputCopy)
 	var err error
 	if stdoutCopy != nil || options.needsPipe(os.Stdout, "/dev/stdout") {
 		o.stdout, err = o.startCopier(os.Stdout, options.Prefix, stdoutCopy)
 		if err != nil {
 			return nil, err
 		}
-		if stderrCopy == nil && isSameFile(os.Stdout, os.Stderr) {
+		if s.StderrCopy == nil && isSameFile(os.Stdout, os.Stderr) {
 			o.stderr = o.stdout // One pipe keeps the order between the two streams.
 			return o, nil
 		}
@@ -47,6 +48,17 @@ func openOutput(options Output, stdoutCopy, stderrCopy io.Writer) (*commandOutpu
 		}
 	}
 	return o, nil
+}
+
+// joinWriters returns a writer that writes to those of a and b that are not nil. It returns nil if both are nil.
+func joinWriters(a, b io.Writer) io.Writer {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	}
+	return io.MultiWriter(a, b)
 }
 
 // needsPipe reports whether CMD must not inherit a stream of conch. path is the name under which CMD would open the stream.

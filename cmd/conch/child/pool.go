@@ -138,5 +138,6 @@ func OpenPoolLink() (*PoolLink, error) {
 		defer close(stop)
 		_, _ = io.Copy(io.Discard, file)
 	}()
-	return &PoolLink{Stop: stop, reports: file}, nil
+	end := func() { _ = unix.Shutdown(linkFD, unix.SHUT_WR) } // The Pool's process may have died.
+	return &PoolLink{Stop: stop, reports: file, end: end}, nil
 }

@@ -71,12 +71,20 @@ func Run(s Spec) (Result, error) {
 	}
 	r := &runner{spec: s, tty: hasTerminal()}
 	r.sharedGroup = r.tty && !Portable
-	output, err := openOutput(s.Output, s.StdoutCopy, s.StderrCopy)
+	output, err := openOutput(&s)
 	if err != nil {
 		return Result{}, err
 	}
 	defer output.finish()
-	socket, err := r.startGuard(output.stdout, output.stderr)
+	stdin := os.Stdin
+	if s.Input != "" {
+		stdin, err = openInput(s.Input)
+		if err != nil {
+			return Result{}, err
+		}
+		defer stdin.Close()
+	}
+	socket, err := r.startGuard(stdin, output.stdout, output.stderr)
 	if err == errAlreadyLost {
 		return Result{Lost: true, NotStarted: true}, nil
 	}
@@ -120,7 +128,7 @@ func Run(s Spec) (Result, error) {
 }
 
 // startGuard starts the conch binary again as the guard, and returns conch's end of the socket to it.
-func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error) {
+func (r *runner) startGuard(stdin, stdout, stderr *os.File) (socket *os.File, err error) {
 	path, err := guardExecutable()
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
@@ -144,7 +152,8 @@ func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error
 			append([]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"}, r.spec.Args...),
 			&os.ProcAttr{
 				Env:   r.spec.Env,
-				Files: []*os.File{os.Stdin, stdout, stderr},
+				Dir:   r.spec.Dir,
+				Files: []*os.File{stdin, stdout, stderr},
 				Sys:   &syscall.SysProcAttr{Setpgid: !r.sharedGroup},
 			})
 	}

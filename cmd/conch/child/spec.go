@@ -17,11 +17,18 @@ type Spec struct {
 	Path string   // the result of Lookup
 	Args []string // includes the command's name as Args[0]
 	Env  []string // the whole environment, KEY=value
+	// Dir is the working directory of CMD. If it is empty, CMD starts in the directory of conch.
+	Dir string
+	// Input is the standard input of CMD. If it is empty, CMD inherits the standard input of conch.
+	Input string
 
 	// StdoutCopy and StderrCopy, if set, each receive a copy of a stream of CMD until Run returns. That stream is then a pipe, never a
 	// terminal. StdoutCopy requires StderrCopy.
 	StdoutCopy, StderrCopy io.Writer
-	Output                 Output
+	// OutputCopy, if set, receives a copy of both streams in the same way, and must be safe for concurrent use. The order between the
+	// streams is kept if conch writes both to one file, and no other copy is set.
+	OutputCopy io.Writer
+	Output     Output
 
 	// KillAfter is the time between SIGTERM and SIGKILL; 0 sends both at once.
 	KillAfter time.Duration

@@ -16,7 +16,8 @@ func checkCrontab(text string, flags ...string) commandResult {
 }
 
 func TestCronCheckOutputMatchesGoldenFile(t *testing.T) {
-	const text = `MAILTO=ops
+	const text = `HOME=/
+RANDOM_DELAY=5
 # conch: ls --grace "2 hours"
 @hourly true
 CRON_TZ=Europe/Berlin
@@ -40,6 +41,11 @@ func TestCronCheckValidatesJobFlagsAndVariables(t *testing.T) {
 		"# conch: a --attempts 0":                       "--attempts must be at least 1",
 		"# conch: a --every 24h":                        "remove --every",
 		"# conch: a --cron @daily":                      "remove --cron",
+		"# conch: a --cron-dir /":                       "remove --cron-dir",
+		"# conch: a --timeout 2s":                       "use --at-most",
+		"CONCH_TIMEOUT=2s\n# conch: a":                  "",
+		"HOME=/no/home\n# conch: a":                     "-:1: error: HOME is not an accessible directory",
+		"MAILTO=a b\n# conch: a":                        "-:1: error: MAILTO is not a list of addresses",
 		"# conch: a --help":                             "remove --help",
 		"# conch: a --":                                 "only flags may follow the name",
 		"# conch: the nightly backup":                   `only flags may follow the name, got "nightly backup"`,
@@ -80,19 +86,5 @@ func TestCronCheckWarnsOfMisspelledVariable(t *testing.T) {
 	got := checkCrontab("CONCH_ENDPOINTS=a:1\nCONCH_ENDPOINT=a:1\nCONCH_MY_OWN=1\n# conch: a\n@daily true\n")
 	if want := "conch: -:2: warning: CONCH_ENDPOINT has no effect: did you mean CONCH_ENDPOINTS?\n"; got.code != 0 || got.err != want {
 		t.Errorf("cron --check: got %v, want exit code 0 and the stderr %q", got, want)
-	}
-}
-
-func TestCronCheckWarnsOfTimeoutWithoutTimeLimit(t *testing.T) {
-	const warning = "conch: -:2: warning: --timeout limits only the wait for the cluster: to limit the job's run time, add --at-most\n"
-	for lines, want := range map[string]string{
-		"# conch: a --timeout 2s":                   warning,
-		"# conch: a --timeout 2s --at-most 1h":      "",
-		"CONCH_AT_MOST=1h\n# conch: a --timeout 2s": "",
-		"CONCH_TIMEOUT=2s\n# conch: a":              "",
-	} {
-		if got := checkCrontab(lines + "\n@daily true\n"); got.code != 0 || got.err != want {
-			t.Errorf("cron --check of %q: got %v, want exit code 0 and the stderr %q", lines, got, want)
-		}
 	}
 }

@@ -17,6 +17,11 @@ const scheduleFields = 5
 var (
 	// scheduleStart matches the start of a line that is meant to have a schedule.
 	scheduleStart = regexp.MustCompile(`^[\d*@?]`)
+	// commandPart matches the text up to the first % without a backslash, or up to a final backslash that escapes nothing.
+	commandPart    = regexp.MustCompile(`^([^\\%]|\\.)*`)
+	commandEscapes = strings.NewReplacer(`\\`, `\`, `\%`, "%")
+	// unfinishedWord matches a command that is empty, or ends in a URL or where a value would follow, as in date + and rm /srv/.
+	unfinishedWord = regexp.MustCompile(`(^|[+=/]|://\S*)$`)
 	// extraField matches a day of the week or a year, which follows the fifth field in the schedules of Quartz and Spring.
 	extraField = regexp.MustCompile(`(?i)^([*?].*|(\d+|sun|mon|tue|wed|thu|fri|sat)([-,/#](\d+|sun|mon|tue|wed|thu|fri|sat))*)$`)
 )
@@ -30,7 +35,7 @@ func cutWord(text string) (word, rest string) {
 	return text[:end], strings.TrimLeftFunc(text[end:], isBlank)
 }
 
-// parseScheduleAndCommand sets the Expression and the Command of a job.
+// parseScheduleAndCommand sets the Expression, the Command and the Input of a job.
 func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	if !scheduleStart.MatchString(line) {
 		return errors.New(`expected a job such as "30 2 * * * COMMAND", a variable such as "NAME=VALUE", or a comment that starts with #`)
@@ -49,36 +54,48 @@ func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	if command == "" || command[0] == '#' {
 		return errors.New("the command is missing: write it after the schedule, on the same line")
 	}
-	if strings.ContainsAny(command, typographic+"\u00a0") {
-		p.warn(job.Line, "the command has a typographic quote, dash or space that is not shell syntax: type it in ASCII unless it is data")
-	}
-	var err error
-	job.Command, err = unescape(command)
-	if err == nil && strings.Contains(command, `\\`) {
-		p.warn(job.Line,
-			`the shell gets \\ as written, but Debian's cron reduces it to \: if the line comes from cron, halve the backslashes`)
-	}
-	return err
+	return p.parseCommand(job, command)
 }
 
-// unescape replaces \% by %. It rejects a bare %, at which cron cuts the command, while other schedulers do not.
-func unescape(command string) (string, error) {
-	out := make([]byte, 0, len(command))
-	escaped := false
-	for _, c := range []byte(command) {
-		if c == '%' && !escaped {
-			return "", errors.New(`cron ends a command at %: write \% instead, as in date +\%F`)
-		}
-		if c == '%' {
-			out = out[:len(out)-1]
-		}
-		out = append(out, c)
-		escaped = c == '\\' && !escaped
+// parseCommand sets the Command and the Input of a job from the text after its schedule.
+func (p *parser) parseCommand(job *Job, text string) error {
+	written := commandPart.FindString(text)
+	input, hasInput := strings.CutPrefix(text[len(written):], "%")
+	if !hasInput {
+		written = strings.TrimRightFunc(text, isBlank)
 	}
-	if escaped {
-		return "", errors.New(`a crontab has no continuation lines: remove the final \, and write the command on one line`)
+	job.Command, job.Input = commandEscapes.Replace(written), unescapeInput(input)
+	switch {
+	case commandPart.FindString(written) != written:
+		return errors.New(`a crontab has no continuation lines: remove the final \, and write the command on one line`)
+	case hasInput && isCutShort(job.Command):
+		return errors.New(`cron ends a command at %: write \% instead, as in date +\%F`)
+	case hasInput:
+		p.warn(job.Line, `as in cron, %% ends the command, and the rest is its standard input: if the command needs the %%, write \%%`)
 	}
-	return string(out), nil
+	if strings.ContainsAny(written, typographic+"\u00a0") {
+		p.warn(job.Line, "the command has a typographic quote, dash or space that is not shell syntax: type it in ASCII unless it is data")
+	}
+	if strings.Contains(written, `\\`) {
+		p.note(job.Line, `as in cron, the shell gets \ for each \\`)
+	}
+	return nil
+}
+
+// isCutShort reports whether a % has evidently ended a command by mistake: within quotes, brackets or a URL, or before a value.
+func isCutShort(command string) bool {
+	isOpen := func(quote string) bool { return strings.Count(command, quote)%2 == 1 }
+	return unfinishedWord.MatchString(command) || isOpen(`"`) || isOpen("'") || isOpen("`") ||
+		strings.Count(command, "(") > strings.Count(command, ")") || strings.Count(command, "{") > strings.Count(command, "}")
+}
+
+// unescapeInput returns the standard input for the text after a command's first %. In that text, % is a newline, and \% is a percent sign.
+func unescapeInput(text string) string {
+	input := strings.NewReplacer(`\%`, "%", "%", "\n").Replace(text)
+	if input == "" || strings.HasSuffix(input, "\n") {
+		return input
+	}
+	return input + "\n"
 }
 
 // checkProgram rejects a command whose first word belongs to another format of crontab, and a command that cannot start.

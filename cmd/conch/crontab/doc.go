@@ -9,7 +9,8 @@
 // Names are required because they connect the replicas. A name derived from the command would join two applications that run
 // the same command, and every edit of a command would leave a job behind that is late for ever.
 //
-// [Parse] rejects every line that cron implementations read differently, or that a shell would run in an unintended way.
+// [Parse] reads a line as Debian's cron does. It rejects a line that a shell would run in an unintended way, and marks a job that this
+// machine cannot run as written; see [Unsupported].
 //
 // # Scheduling
 //
@@ -25,8 +26,8 @@
 //  5. It starts a call, which makes one attempt. A changed line ends the call if it still waits, but never stops its command.
 //     If the call ends without starting the command, the worker backs off and returns to step 2, until the grace time has passed.
 //
-// Between due times, the reconciler visits the records for monitoring. It reports a rejected file, replaces the schedule of a replica that
-// has left, and records how a lost run ended.
+// Between due times, the reconciler visits the records for monitoring. It reports a rejected file and unsupported settings, replaces the
+// schedule of a replica that has left, and records how a lost run ended.
 //
 // # Requests
 //
@@ -35,6 +36,6 @@
 // and starts a manual call of its current line. That call only tries the lock, and checks the request again under the lock. While the
 // lock is held by others, the worker repeats the call every second, until the record shows a later run or the request has expired.
 //
-// After a failure, a replica that has had an attempt lets the others go first, as it does before a retry. It leaves the request to no
-// busy replica, because the request would expire.
+// After a failure, a replica that has had an attempt lets the others go first, as it does before a retry. Unlike before a retry, it
+// does not wait until a busy replica has a free slot, because the request would expire meanwhile.
 package crontab

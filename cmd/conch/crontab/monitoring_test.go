@@ -1,6 +1,7 @@
 package crontab
 
 import (
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -82,6 +83,21 @@ func TestRejectedFileIsReportedOnceForEachTeam(t *testing.T) {
 		c.expectProblem("30m", "b/1", `cannot reload on "web"`)
 		r.reload(text)
 		c.expectProblem("30m1s", "a/1", "")
+	})
+}
+
+// TestUnsupportedSettingAlertsUntilItIsRepaired has a second replica on which the line works, and which must not end the alert.
+func TestUnsupportedSettingAlertsUntilItIsRepaired(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		plain, mailed := line("plain", nightly, "1s 0"), "MAILTO=ops\n"+line("mailed", nightly, "1s 0")
+		r := c.startReplica("web", plain+"PATH=/bin\n"+mailed, 0)
+		c.startReplica("other", plain+mailed, 0)
+		for minute := 1; minute < 30; minute++ {
+			c.expectProblem(fmt.Sprint(minute, "m"), "mailed", `on "web" cannot follow: "no sendmail"`)
+		}
+		c.expectProblem("30m", "plain", "")
+		r.reload(plain + mailed)
+		c.expectProblem("30m21s", "mailed", "")
 	})
 }
 

@@ -22,7 +22,7 @@ const (
 	MaxLineBytes = 16 << 10
 	MaxJobs      = 1000
 	MaxVariables = 1000
-	// maxProblems limits the errors, and also the warnings, that are reported for one file.
+	// maxProblems limits the errors, the warnings and the unsupported settings that are reported for one file.
 	maxProblems = 20
 )
 
@@ -34,9 +34,12 @@ type Job struct {
 	Name       string
 	Flags      []string // the flags of conch once that follow the name
 	Expression string
-	Command    string   // for the shell, with \% replaced by %
+	Command    string   // for the shell, with \% replaced by %, and \\ by \
+	Input      string   // the command's standard input, which follows the first % without a backslash
 	Variables  []string // the NAME=VALUE entries above the line, in their order
 	Line       int      // counted from 1
+	// Unsupported lists the settings that this machine cannot follow. [Machine.Resolve] adds those among the flags.
+	Unsupported []Unsupported
 
 	// The other fields are set by [Machine.Resolve], because they also depend on the flags and the environment.
 	Schedule once.Schedule
@@ -75,9 +78,11 @@ type Problem struct {
 
 // File is the result of parsing. Its jobs must not be run if it has errors.
 type File struct {
-	Jobs     []Job
-	Errors   []Problem
-	Warnings []Problem
+	Jobs        []Job
+	Errors      []Problem
+	Unsupported []Unsupported // those of all jobs, each listed once
+	Warnings    []Problem
+	Notes       []Problem // the places where cron's rules give a line a meaning that is easy to overlook
 }
 
 // Machine answers the questions about a file that depend on where the file is used.
@@ -86,7 +91,11 @@ type Machine interface {
 	Resolve(j *Job) error
 	// CheckSpelling returns an error if the name of a variable looks like a misspelled setting of conch.
 	CheckSpelling(variable string) error
+	// CheckSendmail returns an error if the job's output cannot be mailed.
+	CheckSendmail(j *Job) error
 	IsUser(name string) bool
+	// IsDirectory reports whether a command can start in a directory.
+	IsDirectory(path string) bool
 	// IsProgram reports whether the job can start a program of that name.
 	IsProgram(j *Job, name string) bool
 }
@@ -120,8 +129,8 @@ type parser struct {
 	pending   *pendingName   // nil unless a name waits for its job
 	// timeZoneLine is the line that set TZ, until that variable has had its warning. Otherwise it is 0.
 	timeZoneLine int
-	// homeLine is the same for HOME.
-	homeLine int
+	// variableLines has the line that last set each variable.
+	variableLines map[string]int
 }
 
 // pendingName is a comment that names the next job.
@@ -133,7 +142,7 @@ type pendingName struct {
 
 // Parse reads the text of a crontab. It continues after an invalid line, so that one check reports several errors.
 func Parse(text string, m Machine) File {
-	p := &parser{machine: m, nameLines: map[string]int{}}
+	p := &parser{machine: m, nameLines: map[string]int{}, variableLines: map[string]int{}}
 	for i, line := range lineEnd.Split(strings.TrimSuffix(text, "\x1a"), -1) { // DOS programs end a file with Ctrl-Z.
 		if err := p.parseLine(i+1, line); err != nil {
 			p.fail(i+1, err)
@@ -156,11 +165,15 @@ func (p *parser) warn(line int, format string, args ...any) {
 	}
 }
 
+func (p *parser) note(line int, format string, args ...any) {
+	p.file.Notes = append(p.file.Notes, Problem{line, fmt.Sprintf(format, args...)})
+}
+
 // isBlank reports whether r separates words. Text from a web page or from concatenated files has invisible characters.
 func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' }
 
-func (p *parser) parseLine(number int, line string) error {
-	line = strings.TrimFunc(line, isBlank)
+func (p *parser) parseLine(number int, text string) error {
+	line := strings.TrimFunc(text, isBlank)
 	switch {
 	case len(line) > MaxLineBytes:
 		p.pending = nil // The line is probably the named job.
@@ -179,7 +192,7 @@ func (p *parser) parseLine(number int, line string) error {
 	case assignment.MatchString(line):
 		return p.parseVariable(number, line)
 	}
-	return p.parseJob(number, line)
+	return p.parseJob(number, strings.TrimLeftFunc(text, isBlank)) // Final blanks can be part of the command's input.
 }
 
 // parseName reads the name and the flags that follow "# conch:".
@@ -282,12 +295,12 @@ func (p *parser) addJob(job Job, nameLine int) error {
 	if err := p.machine.Resolve(&job); err != nil {
 		return fmt.Errorf("job %q: %w", job.Name, err)
 	}
+	p.findUnsupported(&job)
 	p.file.Jobs = append(p.file.Jobs, job)
 	if zone, _ := job.Variable("CRON_TZ"); zone == "" && p.timeZoneLine != 0 {
 		p.warn(p.timeZoneLine, "unlike in cron, TZ also applies to the schedules below it: set CRON_TZ to choose their time zone")
 		p.timeZoneLine = 0
 	}
-	p.warnAboutDirectory(&job)
 	p.warnAboutUserColumn(&job)
 	return nil
 }

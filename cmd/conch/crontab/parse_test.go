@@ -16,10 +16,20 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// testMachine has the users root, backup and sync, of which sync is also a program. It knows the flags other than --bad.
+// testMachine has the users root, backup and sync, of which sync is also a program. It knows the flags other than --bad,
+// and finds sendmail unless the file sets PATH.
 type testMachine struct{}
 
 func (testMachine) CheckSpelling(string) error { return nil }
+
+func (testMachine) IsDirectory(path string) bool { return path == "/srv" }
+
+func (testMachine) CheckSendmail(j *Job) error {
+	if _, ok := j.Variable("PATH"); ok {
+		return errors.New("no sendmail")
+	}
+	return nil
+}
 
 func (testMachine) IsUser(name string) bool {
 	return slices.Contains([]string{"root", "backup", "sync"}, name)
@@ -78,16 +88,16 @@ func TestParseGivesSameResultAcrossEncodingsAndLineEndings(t *testing.T) {
 	want := File{Jobs: []Job{
 		{
 			Name: "db/backup", Flags: []string{"--attempts", "3", "--label", "team=data base"}, Line: 4,
-			Expression: "30 2 * * 1-5", Command: "pg_dump app >/srv/$(date +%F).sql", Variables: []string{"GREETING=  two words "},
+			Expression: "30 2 * * 1-5", Command: "pg_dump app >/srv/$(date +%F).sql", Variables: []string{"GREETING=  two words"},
 		},
 		{
-			Name: "report", Flags: []string{}, Line: 10, Expression: "@daily", Command: `sync && grep 'a\\b'  file`,
-			Variables: []string{"GREETING=  two words ", "GREETING=später", "SHELL=/bin/bash"},
+			Name: "report", Flags: []string{}, Line: 10, Expression: "@daily", Command: `sync && grep 'a\b'  file`,
+			Variables: []string{"GREETING=  two words", "GREETING=später", "SHELL=/bin/bash"},
 		},
 	}}
-	want.Warnings = []Problem{
-		{2, "the value of GREETING keeps its final blanks, which Debian's cron removes: remove them unless you need them"},
-		{10, `the shell gets \\ as written, but Debian's cron reduces it to \: if the line comes from cron, halve the backslashes`},
+	want.Notes = []Problem{
+		{2, "as in cron, the value of GREETING loses its final blanks, and a second pair of quotes"},
+		{10, `as in cron, the shell gets \ for each \\`},
 	}
 	with := func(old, new string) string { return strings.ReplaceAll(sample, old, new) }
 	for name, raw := range map[string]string{
@@ -149,7 +159,12 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 		{name + "0 3 * * * 2030 true", `error 3: the command starts with "2030"`},
 		{name + "0 3 * * * backup /bin/job", `error 3: "backup" is a user and not a program: remove the user column`},
 		{name + "0 3 * * * date +%F", `error 3: cron ends a command at %: write \% instead`},
-		{name + `0 3 * * * echo \\%`, "error 3: cron ends a command at %"},
+		{name + `0 3 * * * echo "100% done"`, "error 3: cron ends a command at %"},
+		{name + "0 3 * * * echo $(date -d 1 %F)", "error 3: cron ends a command at %"},
+		{name + "0 3 * * * rm -r /srv/%old", "error 3: cron ends a command at %"},
+		{name + "0 3 * * * curl http://host/a%20b", "error 3: cron ends a command at %"},
+		{name + "0 3 * * * %text", "error 3: cron ends a command at %"},
+		{name + "0 3 * * * mail joe%Hello", "warning 3: as in cron, % ends the command"},
 		{name + `0 3 * * * true \`, "error 3: a crontab has no continuation lines"},
 		{name + "0 3 * * * /usr/bin/conch once b --every 24h -- true", "error 3: the job already holds its own lock"},
 		{name + "0 3 * * * cd /srv && nice conch once b --every 24h -- true", "error 3: the job already holds its own lock"},
@@ -161,18 +176,22 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 		{"SHELL=/bin/bash -e", "error 2: SHELL must be a program"},
 		{"CRON_TZ=Europe/Rom", `error 2: CRON_TZ: unknown time zone "Europe/Rom"`},
 		{name + "#" + job, `warning 2: job "b" is commented out`},
-		{"LOGNAME=app", "warning 2: the jobs get this LOGNAME"},
-		{"MAILTO=ops", "warning 2: MAILTO has no effect"},
+		{"LOGNAME=app", "warning 2: LOGNAME has no effect"},
+		{"MAILTO=ops", ""},
+		{"MAILTO=-x\n" + name + job, "unsupported 2: MAILTO is not a list of addresses"},
+		{"PATH=/bin\nMAILTO=ops", "unsupported 3: no sendmail"},
+		{"PATH=/bin\nMAILTO=ops\nMAILTO=", ""},
+		{"MAILFROM=Cron <a@b>", "warning 2: MAILFROM has no effect"},
 		{"PATH=$PATH:/opt/bin", "warning 2: $ and ~ are not expanded in the value of PATH"},
 		{"A=1 # remark", "warning 2: the text from # on is part of the value of A"},
 		{"A=“x”", "warning 2: the value of A starts with a typographic quote"},
 		{"TZ=Asia/Tokyo", "warning 2: unlike in cron, TZ also applies to the schedules"},
 		{name + "0 3 * * * echo “x”", "warning 3: the command has a typographic quote"},
 		{`MAILTO=""` + "\nA='$x'\nTZ=UTC\nCRON_TZ=UTC", ""},
-		{name + `0 3 * * * /bin/find . -exec rm {} \\;`, `warning 3: the shell gets \\ as written`},
+		{name + `0 3 * * * /bin/find . -exec rm {} \\;`, ""},
 		{name + `0 3 * * * /bin/find . -exec date +\%F \;`, ""},
-		{"HOME=/srv/app", "warning 2: unlike in cron, HOME does not set the working directory"},
-		{"HOME=/srv/app\n" + name + job, "warning 2: unlike in cron, HOME does not set the working directory"},
+		{"HOME=/srv", ""},
+		{"HOME=/missing", "unsupported 2: HOME is not an accessible directory"},
 		{name + "0 3 * * * deploy /srv/job --all", `warning 3: "deploy" is not a command on this machine`},
 		{name + "0 3 * * * www-data\tsync", `warning 3: "www-data" is not a command`},
 		{name + "0 3 * * * deploy cd /srv && ./job", `warning 3: "deploy" is not a command`},
@@ -195,6 +214,9 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 		for _, e := range file.Errors {
 			got = append(got, fmt.Sprintf("error %d: %s", e.Line, e.Text))
 		}
+		for _, u := range file.Unsupported {
+			got = append(got, fmt.Sprintf("unsupported %d: %s", u.Line, u.Cause))
+		}
 		for _, w := range file.Warnings {
 			got = append(got, fmt.Sprintf("warning %d: %s", w.Line, w.Text))
 		}
@@ -205,10 +227,19 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 	}
 }
 
-func TestParseDoesNotWarnAboutHOMEIfCommandsChangeDirectory(t *testing.T) {
-	file := parseBytes(t, "HOME=/srv\n# conch: a\n@daily cd && ./job\n# conch: b\n@daily cd; ./job\n# conch: c\n@daily (cd /tmp && ./job)")
-	if len(file.Jobs) != 3 || file.Warnings != nil {
-		t.Errorf("Parse returned %d jobs and the warnings %v, want 3 jobs and no warning", len(file.Jobs), file.Warnings)
+func TestCommandAndInputAreUnescapedAsInCron(t *testing.T) {
+	for text, want := range map[string][2]string{
+		`echo a\\b \\\\ \x \%  `: {`echo a\b \\ \x %`, ""},
+		`echo a\\`:               {`echo a\`, ""},
+		`cat \\%a`:               {`cat \`, "a\n"},
+		`cat %a\\b\%%c `:         {"cat ", "a\\\\b%\nc \n"},
+		`cat%a%`:                 {"cat", "a\n"},
+		`cat%`:                   {"cat", ""},
+	} {
+		file := parseBytes(t, "# conch: a\n@daily "+text)
+		if len(file.Jobs) != 1 || [2]string{file.Jobs[0].Command, file.Jobs[0].Input} != want {
+			t.Errorf("Parse of %q = %+v, want the command and input %q", text, file, want)
+		}
 	}
 }
 
@@ -243,10 +274,11 @@ func TestParseEnforcesSizeLimits(t *testing.T) {
 // FuzzParse checks that every problem has a line, that an accepted job can be passed to a process, and that line ends do not matter.
 func FuzzParse(f *testing.F) {
 	f.Add(sample)
+	f.Add("MAILTO=a,-b\nHOME=\"'x' \"\n# conch: a\n@daily cat \\\\%a\\%%")
 	f.Add("# conch: a 'b\n0 0 3 * * ? root x %\\\nA='\r\nCRON_TZ=\n#conch:c\n#1")
 	f.Fuzz(func(t *testing.T, text string) {
 		file, lines := Parse(text, testMachine{}), lineEnd.Split(text, -1)
-		for _, p := range slices.Concat(file.Errors, file.Warnings) {
+		for _, p := range slices.Concat(file.Errors, file.Warnings, file.Notes) {
 			if p.Line < 1 || p.Line > len(lines) {
 				t.Fatalf("the problem %+v has a line outside 1 to %d", p, len(lines))
 			}

@@ -22,6 +22,8 @@ const (
 type loadedFile struct {
 	jobs       []order // in the order of the file
 	isRejected bool    // the jobs belong to an earlier version of the file
+	// unsupported has the first Unsupported.Cause of each job, by name. An order keeps its Job until the line changes, so it may be older.
+	unsupported map[string]string
 }
 
 // reconciler is the goroutine that keeps the records true between due times. It never causes a call. It logs no failures, because its next
@@ -71,12 +73,15 @@ func (c *reconciler) run() {
 	}
 }
 
-// reconcile replaces a schedule that another replica has withdrawn, and records the end of a run that was lost with its machine.
+// reconcile replaces a schedule that another replica has withdrawn, records the end of a run that was lost with its machine, and
+// reports an unsupported setting.
 func (c *reconciler) reconcile(o order) {
 	c.amend(o, func(r *once.Record, cluster time.Time) bool {
 		o.noteContest(r)
 		isReplaced := jobrecord.ReplaceWithdrawn(r, o.job.Schedule, cluster.Add(-time.Since(o.loaded)))
-		return o.explainLoss(r) || isReplaced
+		visitInterval := reconcileInterval * time.Duration(1+len(c.file.jobs)/maxJobsPerRound)
+		isNoted := jobrecord.SetUnsupported(r, c.host, c.file.unsupported[o.job.Name], cluster, visitInterval)
+		return o.explainLoss(r) || isReplaced || isNoted
 	})
 }
 

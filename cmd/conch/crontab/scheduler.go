@@ -108,7 +108,7 @@ func isStopRequest(sig os.Signal) bool {
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
 	jobs, isRejected := s.Load()
-	file := loadedFile{isRejected: isRejected}
+	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}}
 	now := time.Now()
 	oldJobs, oldGroups := s.jobs, s.groups
 	s.jobs, s.groups = make(map[string]*scheduledJob, len(jobs)), map[string]*group{}
@@ -127,6 +127,9 @@ func (s *Scheduler) tick() time.Duration {
 		delete(oldGroups, job.Connection)
 		s.update(scheduled, job, g, now)
 		file.jobs = append(file.jobs, scheduled.order)
+		if len(job.Unsupported) > 0 {
+			file.unsupported[job.Name] = job.Unsupported[0].Cause
+		}
 	}
 	s.reconciler.setFile(file)
 	for _, name := range slices.Sorted(maps.Keys(oldJobs)) {

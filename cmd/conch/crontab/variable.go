@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/conch-lock/conch/cmd/conch/cronmail"
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
@@ -16,7 +17,7 @@ var (
 	trailingComment = regexp.MustCompile(`\s#`)
 )
 
-// parseVariable reads a line that matches assignment. As in cron, the value is literal, and quotes only preserve blanks.
+// parseVariable reads a line that matches assignment. As in cron, the value is literal.
 func (p *parser) parseVariable(number int, line string) error {
 	parts := assignment.FindStringSubmatch(line)
 	export, name, value := parts[1], parts[2], parts[3]
@@ -33,7 +34,10 @@ func (p *parser) parseVariable(number int, line string) error {
 		if !closed {
 			return fmt.Errorf("the value of %s must end with the quote %s: close it, and put any comment on its own line", name, quote)
 		}
-		value = inner
+		value = trimQuotedValue(inner)
+		if value != inner {
+			p.note(number, "as in cron, the value of %s loses its final blanks, and a second pair of quotes", name)
+		}
 	}
 	switch {
 	case quote != "'" && expansion.MatchString(value):
@@ -42,8 +46,6 @@ func (p *parser) parseVariable(number int, line string) error {
 		p.warn(number, "the text from # on is part of the value of %s: put a comment on its own line, or the value in quotes", name)
 	case quote == "" && strings.IndexAny(value, typographic) == 0:
 		p.warn(number, "the value of %s starts with a typographic quote or dash, which is part of the value: type it in ASCII", name)
-	case strings.TrimRight(value, " \t") != value:
-		p.warn(number, "the value of %s keeps its final blanks, which Debian's cron removes: remove them unless you need them", name)
 	}
 	if err := p.machine.CheckSpelling(name); err != nil {
 		p.warn(number, "%v", err)
@@ -51,8 +53,22 @@ func (p *parser) parseVariable(number int, line string) error {
 	if err := p.checkVariable(number, name, value); err != nil {
 		return err
 	}
-	p.variables = append(p.variables, name+"="+value)
+	if name == "LOGNAME" {
+		p.warn(number, "LOGNAME has no effect: as in cron, it is always the name of the user who runs the job")
+		return nil
+	}
+	p.variables, p.variableLines[name] = append(p.variables, name+"="+value), number
 	return nil
+}
+
+// trimQuotedValue returns the value for the text between a variable's quotes. Debian's cron removes the final blanks of that text, and then
+// another pair of quotes.
+func trimQuotedValue(text string) string {
+	text = strings.TrimRight(text, " \t\v\f")
+	if last := len(text) - 1; last > 0 && text[0] == text[last] && (text[0] == '"' || text[0] == '\'') {
+		return text[1:last]
+	}
+	return text
 }
 
 // checkVariable checks the variables that have a meaning for cron.
@@ -73,12 +89,11 @@ func (p *parser) checkVariable(number int, name, value string) error {
 	case "TZ":
 		p.timeZoneLine = number
 	case "HOME":
-		p.homeLine = number
-	case "LOGNAME":
-		p.warn(number, "the jobs get this LOGNAME, which Debian's cron ignores: remove it unless they need it")
-	case "MAILTO":
-		p.warn(number, "MAILTO has no effect: output goes to the log of conch cron; "+
-			"for failure notices, add the notify job of conch cron --help")
+		p.note(number, "as in cron, the jobs below start in HOME")
+	case "MAILFROM":
+		if !cronmail.IsAddress(value) {
+			p.warn(number, "MAILFROM has no effect, as in cron: write one plain address, as in MAILFROM=cron@example.com")
+		}
 	case "RANDOM_DELAY":
 		p.warn(number, "RANDOM_DELAY has no effect: start the command with sleep instead")
 	}

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +21,7 @@ import (
 const debianCron = "/usr/sbin/cron"
 
 // isolatedCron starts Debian's cron for the file "crontab", in a mount namespace that hides the machine's own crontabs and
-// the settings that PAM gives to jobs.
+// the settings that PAM gives to jobs. The file "sendmail" becomes the sendmail of that namespace.
 const isolatedCron = `
 for dir in /var/spool/cron /etc/cron.d /etc/security/limits.d /run; do mount -t tmpfs -o mode=755 tmpfs $dir; done
 : >/run/empty
@@ -31,6 +30,9 @@ echo FROM_ETC=yes >/run/environment
 [ ! -e /etc/environment ] || mount --bind /run/environment /etc/environment
 echo root soft stack 7000 >/run/limits.conf
 mount --bind /run/limits.conf /etc/security/limits.conf
+mkdir /run/upper /run/work
+cp sendmail /run/upper
+mount -t overlay -o lowerdir=/usr/sbin,upperdir=/run/upper,workdir=/run/work overlay /usr/sbin
 mkdir -m 1730 /var/spool/cron/crontabs
 crontab crontab
 exec ` + debianCron + ` -f`
@@ -41,12 +43,11 @@ type cronProbe struct {
 	variables string // lines above the job, which also apply to the later probes
 	command   string
 	want      string // under cron; DIR stands for the directory of the scheduler, and ~ for the home directory of root
+	message   string // what conch cron --check says about the lines
 
 	// The other fields are set if conch cron differs.
 	conchWant string
 	docsRow   string // the row of the table in docs/scheduling.md
-	message   string // what conch cron --check says, if the file shows the difference
-	rejected  bool   // the message is an error
 }
 
 // inDirectory starts a command in the directory of the scheduler.
@@ -81,32 +82,51 @@ var cronProbes = []cronProbe{
 
 	{name: "inherited", command: `echo ${FROM_PARENT-unset} >$OUT`, want: "unset", conchWant: "yes", docsRow: "Environment"},
 	{name: "etc-environment", command: `echo ${FROM_ETC-unset} >$OUT`, want: "yes", conchWant: "unset", docsRow: "Environment"},
-	{name: "path", command: `echo $PATH >$OUT`, want: "/usr/bin:/bin", conchWant: servicePath, docsRow: "`PATH`"},
-	{name: "shell-variable", command: `echo $SHELL >$OUT`, want: "/bin/sh", conchWant: "/bin/bash", docsRow: "`SHELL`"},
-	{name: "limits", command: `ulimit -Ss >$OUT`, want: "7000", conchWant: "8000", docsRow: "Resource limits"},
-	{
-		name: "final-blank", variables: "F='a '\nG=\"b \"", command: `echo "[$F][$G]" >$OUT`, want: "[a][b]",
-		conchWant: "[a ][b ]", docsRow: "Blanks at the end of a quoted value", message: "warning: the value of F keeps its final blanks",
-	},
-	{name: "directory", command: `pwd >$OUT`, want: "~", conchWant: "DIR", docsRow: "Working directory"},
-	{
-		name: "two-backslashes", command: `printf '\%s\n' 'a\\b' >$OUT`, want: `a\b`,
-		conchWant: `a\\b`, docsRow: "`\\\\` in a command", message: `warning: the shell gets \\ as written`,
-	},
-	{
-		name: "percent", command: `cat >$OUT%one%two`, want: "one\ntwo",
-		docsRow: "`%` without a backslash", message: "cron ends a command at %", rejected: true,
-	},
-	{
-		name: "home", variables: "HOME=/usr", command: `pwd >$OUT`, want: "/usr",
-		conchWant: "DIR", docsRow: "Working directory", message: "warning: unlike in cron, HOME does not set the working directory",
-	},
+	{name: "path", command: `echo $PATH >$OUT`, want: "/usr/bin:/bin", conchWant: servicePath, docsRow: "Environment"},
+	{name: "limits", command: `ulimit -Ss >$OUT`, want: "7000", conchWant: "8000", docsRow: "Environment"},
+	{name: "directory", command: `pwd >$OUT`, want: "~", conchWant: "DIR", docsRow: "Environment"},
+
+	{name: "shell-variable", command: `echo $SHELL >$OUT`, want: "/bin/sh"},
+	{name: "final-blank", variables: "F='a '\nG=\"b \"", command: `echo "[$F][$G]" >$OUT`, want: "[a][b]", message: "its final blanks"},
+	{name: "two-quotes", variables: `H="'a '"`, command: `echo "[$H]" >$OUT`, want: "[a ]", message: "a second pair of quotes"},
+	{name: "two-backslashes", command: `printf '\%s\n' 'a\\b\\\\c\\\d' >$OUT`, want: `a\b\\c\\d`, message: `the shell gets \ for each \\`},
+	{name: "percent", command: `tr ' ' _ >$OUT%one\\x\%%%two `, want: "one\\\\x%\n\ntwo_", message: "% ends the command"},
+	{name: "home", variables: "HOME=/usr", command: `pwd >$OUT`, want: "/usr", message: "the jobs below start in HOME"},
 	{name: "chosen-shell", variables: "SHELL=/bin/bash", command: `echo $0 $SHELL >$OUT`, want: "/bin/bash /bin/bash"},
-	{
-		name: "chosen-logname", variables: "LOGNAME=app", command: `echo $LOGNAME >$OUT`, want: "root",
-		conchWant: "app", docsRow: "`LOGNAME` in the file", message: "warning: the jobs get this LOGNAME",
-	},
+	{name: "chosen-logname", variables: "LOGNAME=app", command: `echo $LOGNAME >$OUT`, want: "root", message: "LOGNAME has no effect"},
 	{name: "chosen-path", variables: "PATH=/bin", command: `echo $PATH >$OUT`, want: "/bin"},
+}
+
+// mailProbes are the jobs whose mails are compared. The argument is their minute.
+const mailProbes = `MAILTO=plain
+# conch: plain
+%[1]d * * * * echo one; echo . >&2; echo three
+MAILTO=html
+MAILFROM=cron@example.com
+CONTENT_TYPE=text/html; charset=UTF-8
+CONTENT_TRANSFER_ENCODING=7bit
+# conch: html
+%[1]d * * * * echo '<p>text'
+`
+
+// compareMails checks that the mails of mailProbes are equal under both schedulers.
+func compareMails(t *testing.T, debian, conch *cronReplica) {
+	t.Helper()
+	for recipient, names := range map[string][]string{
+		"plain": {"From", "To", "Subject", "Content-Transfer-Encoding"}, // The default charset of cron depends on its locale.
+		"html":  {"From", "To", "Subject", "Content-Transfer-Encoding", "Content-Type"},
+	} {
+		wantHeader, wantBody := awaitMail(t, debian.cmd.Dir, recipient)
+		header, body := awaitMail(t, conch.cmd.Dir, recipient)
+		if body != wantBody {
+			t.Errorf("the mail to %s has the body %q, want %q as under cron", recipient, body, wantBody)
+		}
+		for _, name := range names {
+			if got, want := header.Get(name), wantHeader.Get(name); got != want {
+				t.Errorf("the mail to %s has the header %s: %q, want %q as under cron", recipient, name, got, want)
+			}
+		}
+	}
 }
 
 // servicePath is the PATH that systemd gives to a service.
@@ -127,7 +147,9 @@ func startProbes(t *testing.T, home string, due time.Time, probes []cronProbe, a
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = t.TempDir()
 	cmd.Env = []string{"PATH=" + servicePath, "HOME=" + home, "LOGNAME=root", "SHELL=/bin/bash", "TZ=UTC", "FROM_PARENT=yes"}
-	must(t, os.WriteFile(filepath.Join(cmd.Dir, "crontab"), []byte(probeCrontab(cmd.Dir, due, probes...)), 0o600))
+	text := probeCrontab(cmd.Dir, due, probes...) +
+		installSendmail(t, cmd.Dir, strings.Replace(mockSendmail, `$(dirname "$0")`, cmd.Dir, 1)) + fmt.Sprintf(mailProbes, due.Minute())
+	must(t, os.WriteFile(filepath.Join(cmd.Dir, "crontab"), []byte(text), 0o600))
 	sink := newOutputSink(t, "socket")
 	return startCronWithOutput(t, cmd, sink, sink)
 }
@@ -144,10 +166,9 @@ func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
 	must(t, err)
 	c := startCluster(t)
 	due := time.Now().UTC().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
-	accepted := slices.DeleteFunc(slices.Clone(cronProbes), func(p cronProbe) bool { return p.rejected })
 	debian := startProbes(t, root.HomeDir, due, cronProbes,
 		"unshare", "--mount", "--propagation", "private", "sh", "-ec", "umask 022"+isolatedCron)
-	conch := startProbes(t, root.HomeDir, due, accepted,
+	conch := startProbes(t, root.HomeDir, due, cronProbes,
 		"sh", "-c", `umask 022; ulimit -Ss 8000; trap '' PIPE; exec "$@"`, "sh", binary, "cron", "crontab", endpointsFlag(c))
 	waitFor(t, "the due time", func() bool { return time.Now().After(due) || debian.hasExited() || conch.hasExited() })
 	if debian.hasExited() || conch.hasExited() {
@@ -155,9 +176,10 @@ func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
 			debian.hasExited(), conch.hasExited())
 	}
 
+	compareMails(t, debian, conch)
 	fromDebian := collectProbes(t, debian, cronProbes, func() { mustReceive(t, "cron to exit", debian.exited) })
 	conch.awaitLog(t, "background: succeeded")
-	fromConch := collectProbes(t, conch, accepted, func() { conch.awaitLog(t, "stopping when the running jobs have ended") })
+	fromConch := collectProbes(t, conch, cronProbes, func() { conch.awaitLog(t, "stopping when the running jobs have ended") })
 	conch.awaitExit(t, 0)
 	for _, p := range cronProbes {
 		if got, want := fromDebian[p.name], strings.ReplaceAll(p.want, "~", root.HomeDir); got != want {
@@ -196,8 +218,8 @@ func collectProbes(t *testing.T, r *cronReplica, probes []cronProbe, awaitStop f
 	return texts
 }
 
-// TestDifferencesFromDebianCronAreDocumentedAndShownByCheck checks that each difference has its row in the manual, and its message in
-// conch cron --check.
+// TestDifferencesFromDebianCronAreDocumentedAndShownByCheck checks that each difference has its row in the manual, and that
+// conch cron --check points out the rules of cron that are easy to overlook.
 func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a process for each line")
 	programs.Require(t, "bash")
@@ -209,8 +231,8 @@ func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 		}
 		must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(probeCrontab(dir, time.Time{}, p)), 0o600))
 		got := runConch(timeoutContext(t, time.Minute), dir, []string{"TZ=UTC"}, "cron", "--check", "crontab")
-		if (got.code != 0) != p.rejected {
-			t.Errorf("%s: conch cron --check exited with code %d, want %s", p.name, got.code, choose(p.rejected, "a failure", "0"))
+		if got.code != 0 {
+			t.Errorf("%s: conch cron --check exited with code %d, want 0", p.name, got.code)
 		}
 		if !strings.Contains(got.errors, p.message) {
 			t.Errorf("%s: conch cron --check printed %q, want it to contain %q", p.name, got.errors, p.message)

@@ -32,8 +32,9 @@ func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
 	}
 	r.stop = j.link.Stop
 	j.Join = false // The scheduler has no use for the result of another replica's run.
-	took, err := callOnce(ctx, a, r, j)
-	name := report.Escape(j.Name)
+	call, err := callOnce(ctx, a, r, j)
+	defer call.awaitMail()
+	name, took := report.Escape(j.Name), call.took
 	var status *Status
 	var busy busyError
 	switch {

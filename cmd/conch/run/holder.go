@@ -28,6 +28,8 @@ type holder struct {
 	hasRivals func(ctx context.Context, next map[string]string) bool
 	// stdoutCopy and stderrCopy receive copies of the command's output. They may be nil.
 	stdoutCopy, stderrCopy io.Writer
+	// outputCopy receives a copy of both streams. It may be nil.
+	outputCopy io.Writer
 	// afterLoss is called when the command has ended after a loss, before the stop is confirmed. It may be nil.
 	afterLoss func()
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
@@ -40,6 +42,11 @@ type holder struct {
 // session.
 func (s *holder) run(extraEnv ...string) error {
 	a, t := s.program, s.request
+	if t.Dir != "" {
+		if err := CheckDirectory(t.Dir); err != nil {
+			return exitWith(exitNotStarted, err)
+		}
+	}
 	fenceEnv, err := s.advanceFence()
 	if err != nil {
 		return err
@@ -56,8 +63,10 @@ func (s *holder) run(extraEnv ...string) error {
 	hints, stop := s.supervise()
 	defer stop()
 	result, err := child.Run(child.Spec{
-		Path: t.path,
-		Args: t.Cmd,
+		Path:  t.path,
+		Args:  t.Cmd,
+		Dir:   t.Dir,
+		Input: t.Input,
 		Env: a.Environment(Variables(),
 			slices.Concat(extraEnv, fenceEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
 		KillAfter:       t.KillAfter,
@@ -75,6 +84,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Unstoppable:     s.warnUnstoppable,
 		StdoutCopy:      s.stdoutCopy,
 		StderrCopy:      s.stderrCopy,
+		OutputCopy:      s.outputCopy,
 		Output:          t.Output,
 	})
 	if err != nil {

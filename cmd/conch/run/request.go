@@ -2,9 +2,13 @@ package run
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -19,7 +23,8 @@ type Request struct {
 	Labels      map[string]string
 
 	Wait             time.Duration
-	HasWait          bool // Wait is set and limits the wait
+	HasWait          bool   // Wait is set and limits the wait
+	WaitFlag         string // the flag that has set Wait, if that flag is not --wait
 	Try              bool
 	IsWaitExplicit   bool // the user has set Try or Wait, which conch once chooses by itself
 	ConflictExitCode int  // exit code if the lock is held or the wait times out
@@ -30,6 +35,7 @@ type Request struct {
 	LockDelay       LockDelayFlag
 	Leftovers       child.Leftovers
 	Output          child.Output
+	Dir, Input      string // see child.Spec
 
 	Fence      bool             // advance the fence in PostgreSQL before the command starts
 	Contention ContentionSignal // sent to the command when others wait for the lock
@@ -45,7 +51,19 @@ func (t *Request) lookUpCommand() (err error) {
 	if len(t.Cmd) > 0 {
 		t.path, err = child.Lookup(t.Cmd[0])
 	}
+	if err == nil && t.Dir != "" {
+		t.path, err = filepath.Abs(t.path)
+	}
 	return WithStartExitCode(err)
+}
+
+// CheckDirectory returns an error unless a command can start in dir.
+func CheckDirectory(dir string) error {
+	_, err := os.Stat(dir + "/.") // The dot needs a directory, and the permission to enter it.
+	if err != nil {
+		return fmt.Errorf("cannot start the command in %s: %w", report.Escape(dir), errors.Unwrap(err))
+	}
+	return nil
 }
 
 // lockDelayMargin is how much longer the default lock delay is than --kill-after. It covers the time for the holder to learn of

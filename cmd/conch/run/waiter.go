@@ -66,7 +66,7 @@ func (r *Request) withWaiter(a *Program, f func(p *waiter) error) (err error) {
 }
 
 // acquireWithRetry calls claim until the request is granted or rejected, or --wait expires. If the session expires, it opens a
-// new session and rejoins the queue. --timeout limits only the first contact with the cluster. claim receives the remaining
+// new session and rejoins the queue. Program.Timeout limits only the first contact with the cluster. claim receives the remaining
 // --wait time.
 func acquireWithRetry[T any](
 	ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error),
@@ -110,7 +110,8 @@ func acquireWithRetry[T any](
 		switch {
 		case r.HasWait && ctx.Err() == context.DeadlineExceeded:
 			return nothing, exitWith(r.ConflictExitCode,
-				fmt.Errorf("%s: --wait %v expired while %w: %s", r.Description, r.Wait, errUnreachable, describeTimeout(err)))
+				fmt.Errorf("%s: %s %v expired while %w: %s",
+					r.Description, cmp.Or(r.WaitFlag, "--wait"), r.Wait, errUnreachable, describeTimeout(err)))
 		case r.Try || ctx.Err() != nil || !errors.Is(err, sdk.ErrSessionExpired):
 			return nothing, err
 		}

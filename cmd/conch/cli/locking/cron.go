@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cronmail"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -44,19 +45,21 @@ line now.
 Two defaults differ from conch once. --leftovers is leave, so background processes may finish. Without
 retries, --ttl is a tenth of the period, at most half of --grace, and between 10s and 5m.
 
-Commands run in the working directory of conch cron, and their output passes through. If that
-output is a socket or a file, they get a pipe, so that they can open /dev/stdout and /dev/stderr. Each
-%% in a command needs a backslash before it. --check warns about lines that cron reads differently.
+Lines are read as in Debian's cron: the shell gets \ for \\ and %% for \%%, and the text after any other %%
+is standard input. Commands start in HOME if FILE sets it, and otherwise in the directory of conch cron.
+Their output passes through. If that output is a socket or a file, they get a pipe, so that they can open
+/dev/stdout and /dev/stderr.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. A line that sets
 CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherited CONCH_URL.
 
-MAILTO has no effect. For failure notices, add a job that sends a message about each job that fails, is
-late or recovers. A heartbeat monitor alerts you if that job stops working:
+With MAILTO in FILE, the replica that ran a job mails its output, or its failure, through sendmail. A mail
+has at most %d MiB of output. MAILFROM, CONTENT_TYPE and CONTENT_TRANSFER_ENCODING work as in cron. For
+alerts about jobs that are late or have lost their machine, see conch jobs notify.
 
-  # conch: notify --at-most 50s
-  * * * * *  conch jobs notify -- sh -c 'mail -s "$CONCH_JOB" ops@example.com' && curl -fsS -m 10 "$HEARTBEAT_URL"
+A missing sendmail, an invalid MAILTO, a missing HOME or a job's --timeout fails --check, and makes the
+job alert. The job still runs, except without its HOME. To limit a run, use --at-most.
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
 and its first job gets a warning. A running command is never stopped by an edit, and retries use the new
@@ -64,7 +67,7 @@ line. FILE may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
 
 After SIGTERM or SIGINT, conch cron starts no more runs or retries, waits for the running commands, and
 exits with code 0. A second signal is forwarded to the commands.`,
-			crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
+			cronmail.MaxOutputBytes>>20, crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
 		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab\n  conch cron /etc/conch.crontab --run backup",
 		Args:    app.ExactArgs("FILE"),
 		RunE:    app.RunWithApp(o.run),
@@ -115,7 +118,12 @@ func (o *cronOptions) runJob(a *app.App, file *crontabFile) error {
 			file.path, app.Quote(o.jobName), shellcmd.Format("conch cron --check %s", file.path))
 	}
 	job := &file.jobs[i]
-	return child.Exec(callArguments(a, job, "--"+cronRunFlag), jobEnvironment(a, job))
+	for _, u := range job.Unsupported {
+		if !u.IsAboutMail {
+			return app.UsageErrorf("job %s was not run, because %s: %s", app.Quote(job.Name), u.Cause, u.Remedy)
+		}
+	}
+	return child.Exec(callArguments(a, job, "--"+cronRunFlag), processEnvironment(a, job))
 }
 
 // schedule calls the file's jobs until a signal asks conch to exit.

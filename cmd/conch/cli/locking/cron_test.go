@@ -1,6 +1,7 @@
 package locking
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,6 +49,27 @@ func TestCronKeepsLastValidCrontabWhenReloadFails(t *testing.T) {
 			t.Errorf("step %d: the log is %q, want it empty", i, errs)
 		}
 		errs.Reset()
+	}
+}
+
+func TestCronLogsUnsupportedSettingOnceAndNoticesItsRepair(t *testing.T) {
+	a, errs := newCronApp(t, map[string]string{"TZ": "UTC"})
+	home := filepath.Join(t.TempDir(), "home")
+	file := &crontabFile{app: a, path: home + ".crontab"}
+	if err := errors.Join(os.WriteFile(file.path, []byte("HOME="+home+"\n# conch: a\n@daily true"), 0o600), file.loadFirst()); err != nil {
+		t.Fatal(err)
+	}
+	if jobs, isRejected := file.reload(); isRejected || len(jobs[0].Unsupported) != 1 {
+		t.Errorf("without HOME, reload = %+v, %t, want an accepted job with one unsupported setting", jobs, isRejected)
+	}
+	if err := os.Mkdir(home, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if jobs, _ := file.reload(); jobs[0].Unsupported != nil {
+		t.Errorf("with HOME, the job has the unsupported settings %v, want none", jobs[0].Unsupported)
+	}
+	if strings.Count(errs.String(), "error: HOME") != 1 {
+		t.Errorf("the log is %q, want one error about HOME", errs)
 	}
 }
 

@@ -2,6 +2,7 @@ package locking
 
 import (
 	"maps"
+	"os/user"
 	"slices"
 	"strings"
 
@@ -27,6 +28,16 @@ func jobEnvironment(a *app.App, job *crontab.Job) []string {
 		entries = append(entries, name+"="+env[name])
 	}
 	return entries
+}
+
+// processEnvironment is jobEnvironment with the variables that cron sets: SHELL, and LOGNAME if the user has a name.
+func processEnvironment(a *app.App, job *crontab.Job) []string {
+	withDefaults := *job
+	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell())
+	if self, err := user.Current(); err == nil {
+		withDefaults.Variables = append(withDefaults.Variables, "LOGNAME="+self.Username)
+	}
+	return jobEnvironment(a, &withDefaults)
 }
 
 // callEnvironment maps the names of variables to their values.

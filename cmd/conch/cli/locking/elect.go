@@ -32,6 +32,9 @@ func ElectCommand() *cobra.Command {
 lost, conch stops CMD, campaigns again, and restarts CMD when it is re-elected. With --once, or after
 a SIGTERM, conch does not campaign again: it exits with code 70 if the leadership is lost.
 
+A candidate waits for as long as it takes, unless --wait or --try is set. Unlike in conch lock, --timeout
+does not limit that wait, so that a standby never gives up by accident.
+
 When CMD exits, conch resigns and returns the exit code of CMD (128+n if signal n killed it).
 
 Signals, the lock delay, --fence and waiting through an outage work as in conch lock. CMD is also

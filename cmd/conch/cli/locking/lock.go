@@ -30,8 +30,8 @@ func LockCommand() *cobra.Command {
 		Annotations: app.Traits{FirstArg: app.LockName, RunsProgram: true}.Annotations(),
 		Long: `Waits for the lock NAME, runs CMD, and releases the lock when CMD exits. During a long wait, conch
 reports the holder and the queue position. Conch keeps waiting through a cluster outage, and rejoins
-the queue if its session expires. --timeout limits only the first connection to the cluster; use
---wait to limit the wait for the lock.
+the queue if its session expires. --wait limits the wait for the lock. So does --timeout on the command
+line, unless --wait or --try is set. CONCH_TIMEOUT limits only the wait for the cluster's first response.
 
 Conch returns the exit code of CMD, or 128+n if signal n killed CMD. The exit code is 75 if the lock
 was not acquired, and 70 if the lock was lost.
@@ -94,7 +94,7 @@ short job can finish before another machine tries the lock, and then runs twice.
   conch lock render --permits 1 --capacity 4 -- ./render frame.dat`,
 		Args: checkNameAndCommand,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			if err := r.resolve(a.Cmd, args); err != nil {
+			if err := r.resolve(a, args); err != nil {
 				return err
 			}
 			if err := r.checkFenceNesting(a); err != nil {
@@ -134,11 +134,14 @@ func (r *lockOptions) addClaimFlags(c *cobra.Command) {
 }
 
 // resolve completes the request from the arguments NAME [CMD ARG…] and the flags, and validates it.
-func (r *lockOptions) resolve(cmd *cobra.Command, args []string) error {
+func (r *lockOptions) resolve(a *app.App, args []string) error {
 	r.Names, r.Any, r.Cmd = slices.Concat(args[:1], r.and, r.or), len(r.or) > 0, args[1:]
 	r.Description = "lock " + strings.Join(r.Names, " "+r.extraNamesFlag()+" ")
-	r.resolveTryAndWait(cmd)
-	return r.check(cmd)
+	r.resolveTryAndWait(a.Cmd)
+	if !r.IsWaitExplicit && app.IsOnCommandLine(a.Cmd, "timeout") { // Users of flock and consul lock expect this limit.
+		r.Wait, r.HasWait, r.WaitFlag = a.Global.Timeout, true, "--timeout"
+	}
+	return r.check(a.Cmd)
 }
 
 // extraNamesFlag returns "and" or "or": the flag that supplied the additional lock names.

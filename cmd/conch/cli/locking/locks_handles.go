@@ -34,14 +34,14 @@ If the lock expires or is broken, conch does not stop the commands that you run 
 resource before the first read, and with every write. A broken lock passes on when it is released, or
 when its TTL has passed.
 
-The exit code is 75 if the lock was not acquired. If conch is killed while it waits, its request
-leaves the queue within 10s.`,
+--wait, --try and --timeout work as in conch lock, and the exit code is 75 if the lock was not acquired.
+If conch is killed while it waits, its request leaves the queue within 10s.`,
 		Example: `  conch locks acquire deploy --ttl 30m
   conch locks acquire deploy --ttl 30m --wait 10m -o json | jq -r .handle
   conch locks acquire reboot --permits 1 --capacity 2 --ttl 1h`,
 		Args: app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			if err := r.resolve(a.Cmd, args); err != nil {
+			if err := r.resolve(a, args); err != nil {
 				return err
 			}
 			if r.Labels["cmd"] == "" {

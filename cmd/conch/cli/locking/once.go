@@ -20,8 +20,9 @@ type onceOptions struct {
 	runOptions
 	run.Job
 	scheduleFlags scheduleFlags
-	isCronRun     bool // the value of cronRunFlag
-	allowRun      bool // the value of --allow-run, which only conch cron reads
+	isCronRun     bool   // the value of cronRunFlag
+	mailTo        string // the value of cronMailFlag
+	allowRun      bool   // the value of --allow-run, which only conch cron reads
 }
 
 // OnceCommand returns the command conch once, with the given hidden subcommands.
@@ -62,6 +63,10 @@ weeks start on Monday at --at. Use the same schedule and time zone on all machin
 With --cron, the default --grace is half the shortest period, and at most 10m. With --every, it is 1h
 if the period is over 1h and at most a week, and the last run started within 5m of its period's start.
 Other jobs are reported only after a whole period without a run.
+
+If the cluster is unavailable, a call waits for it until --grace has passed since the due time. With
+--every and no --grace, it waits for half a period, and at most 10m. --timeout replaces that limit, and
+never limits CMD: for that, use --at-most.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
@@ -126,7 +131,7 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 		return err
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {
-		r.Output = cronOutput(a.Cmd, r.Name)
+		r.applyCrontab(a)
 	} else if r.allowRun && app.IsOnCommandLine(a.Cmd, "allow-run") {
 		return app.UsageErrorf("--allow-run works only in a crontab of conch cron, whose replicas wait for requests: remove the flag")
 	}
@@ -135,6 +140,9 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
 		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
+	}
+	if !r.Manual && !app.IsFlagSet(a.Cmd, "timeout") {
+		r.OutageWait = outageWait(r.Schedule, a.Now())
 	}
 	return run.Once(ctx, newProgram(a), r.Request, r.Job)
 }

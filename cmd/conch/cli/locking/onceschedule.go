@@ -23,6 +23,9 @@ const (
 	zoneNameFile  = "/etc/timezone"
 )
 
+// maxOutageWaitWithoutGrace limits how long a job without a grace time waits for the cluster.
+const maxOutageWaitWithoutGrace = 10 * time.Minute
+
 // scheduleFlags holds the flags that define a job's schedule.
 type scheduleFlags struct {
 	cron, at, zone string
@@ -76,6 +79,17 @@ func (f *scheduleFlags) cronSchedule(a *app.App) (once.Schedule, error) {
 		return s, UnquotedCronError(f.cron)
 	}
 	return s, app.UsageErrorf("invalid --cron %s: %v", app.Quote(f.cron), err)
+}
+
+// outageWait returns how long a call at the given time waits for an unavailable cluster. The wait ends within the call's period, because
+// a later run would take the place of the next period's run.
+func outageWait(s once.Schedule, now time.Time) time.Duration {
+	period := s.Period(s.Called(now, time.Time{}))
+	wait := period.Begin.Add(s.Grace).Sub(now)
+	if s.Grace == 0 { // The calls of such a job can be due at any time of the period.
+		wait = min(s.Every/2, maxOutageWaitWithoutGrace)
+	}
+	return max(min(wait, period.End.Sub(now)), 0)
 }
 
 // IsUnquotedCron reports whether the value of --cron looks like the first field of an expression that the shell has split.

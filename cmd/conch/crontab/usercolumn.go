@@ -6,11 +6,7 @@ import (
 	"strings"
 )
 
-// This file warns about valid lines that did something else in the system's cron.
-
 var (
-	// changesDirectory matches a command that starts with cd.
-	changesDirectory = regexp.MustCompile(`^[({\s]*cd($|[\s;&|])`)
 	// userName matches a word that can be the name of a user.
 	userName = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)
 	// commandSyntax matches the start of a command that needs no search in PATH: a path, a group, or a variable's assignment.
@@ -20,16 +16,6 @@ var (
 // shellWords are the keywords and the built-in commands of sh and bash that can start a command.
 var shellWords = strings.Fields(`! . : [ [[ alias builtin case cd command declare echo eval exec exit export false for function
 	hash if kill let printf pushd pwd read readonly set shopt source test time trap true type typeset ulimit umask unset until wait while`)
-
-// warnAboutDirectory warns once for each HOME in the file, at the first job that cron would have started in that directory.
-func (p *parser) warnAboutDirectory(job *Job) {
-	if p.homeLine == 0 || changesDirectory.MatchString(job.Command) {
-		return
-	}
-	p.warn(p.homeLine, `unlike in cron, HOME does not set the working directory: put "cd &&" before the command in line %d and those below`,
-		job.Line)
-	p.homeLine = 0
-}
 
 // warnAboutUserColumn warns about a line of /etc/cron.d whose user this machine lacks. This is no error, because the word can also
 // be a program that is installed later.

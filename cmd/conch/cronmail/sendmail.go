@@ -1,0 +1,45 @@
+package cronmail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+)
+
+// SendTimeout is how long sendmail may take to accept a mail.
+const SendTimeout = time.Minute
+
+// FindSendmail returns the path of sendmail. It searches the directories of a value of PATH, and then the usual places.
+func FindSendmail(searchPath string) (string, error) {
+	for _, dir := range append(filepath.SplitList(searchPath), "/usr/sbin", "/usr/lib") {
+		if path, err := exec.LookPath(filepath.Join(dir, "sendmail")); err == nil && filepath.IsAbs(path) {
+			return path, nil
+		}
+	}
+	return "", errors.New("MAILTO needs sendmail, which is not in PATH, /usr/sbin or /usr/lib")
+}
+
+// Send passes a message to sendmail, and kills sendmail when ctx ends or after SendTimeout. sendmail gets the environment of this process
+// without the settings of conch.
+func Send(ctx context.Context, m *Message) error {
+	path, err := FindSendmail(os.Getenv("PATH"))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, SendTimeout, fmt.Errorf("killed after %.0fs", SendTimeout.Seconds()))
+	defer cancel()
+	env := slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "CONCH_") })
+	args := append([]string{"-i"}, m.To...) // With -i, a line with only a dot does not end the mail.
+	if err := child.RunWithInput(ctx, path, args, env, m.format()); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
