@@ -151,7 +151,7 @@ func TestElectReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 			"y --aging 2m -- true", 1, "aging",
 		},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
-		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set --endpoints or CONCH_ENDPOINTS"},
+		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set CONCH_URL, --endpoints or CONCH_ENDPOINTS"},
 		{"no session", makeLeaderless, "x -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
