@@ -131,7 +131,20 @@ func (r *idleRow) start(ctx context.Context, b *benchmark, command []string) (er
 	return nil
 }
 
+// checkCalls returns why a call has ended, if one has.
+func (r *idleRow) checkCalls() error {
+	for _, call := range r.calls {
+		if err := call.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (r *idleRow) checkQueue(ctx context.Context) error {
+	if err := r.checkCalls(); err != nil {
+		return err
+	}
 	lock, err := r.operator.ShowLock(ctx, idleName)
 	if err == nil && lock.WaiterCount != r.waiters {
 		return fmt.Errorf("%d calls are in the queue, want %d", lock.WaiterCount, r.waiters)
@@ -164,10 +177,8 @@ func (r *idleRow) measure(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, call := range r.calls {
-		if err := call.Err(); err != nil {
-			return "", fmt.Errorf("%s, %s: %w", r.client, r.name, err)
-		}
+	if err := r.checkCalls(); err != nil {
+		return "", fmt.Errorf("%s, %s: %w", r.client, r.name, err)
 	}
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", r.program.PID()))
 	seconds := after.at.Sub(before.at).Seconds()

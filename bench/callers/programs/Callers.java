@@ -9,6 +9,7 @@ import java.util.Scanner;
 /** Runs each call on a thread, which ends when the call is ready. callers.go describes the input and the output. */
 final class Callers {
   private static final int CAPACITY = 10;
+  private static final int MAX_CONNECT_ATTEMPTS = 5;
 
   public static void main(String[] arguments) {
     Map<String, Conch> clients = new HashMap<>();
@@ -20,8 +21,23 @@ final class Callers {
     System.exit(0);
   }
 
+  /** Repeats a first request, which can time out while a new JVM loads its classes for many clients at once. */
+  private static void connect(Conch client) throws InterruptedException {
+    for (int attempt = 1; ; attempt++) {
+      try {
+        client.get("first");
+        return;
+      } catch (ConchException e) {
+        if (attempt == MAX_CONNECT_ATTEMPTS) {
+          throw e;
+        }
+      }
+    }
+  }
+
   private static void call(Conch client, String id, String operation, String name) {
     try {
+      connect(client);
       if (operation.equals("watch")) {
         client.watch(name, value -> value.ifPresent(unused -> System.out.println(id + " ready")));
         return;
