@@ -51,12 +51,28 @@ type jobRunRow struct {
 	Missed      int    `json:"missed,omitempty"`   // periods without a run before this run
 	Stderr      string `json:"stderr,omitempty"`   // only in the view of one job
 	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
-	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
-	Replaced *jobRunRow `json:"replaced,omitempty"`
-	// First is the first failure in the run's period, if Replaced is a later failure. Only the view of one job has it.
-	First *jobRunRow `json:"first,omitempty"`
+	// Stopped says who has stopped the run and why; see [jobrecord.DescribeStop]. Only the view of one job has it.
+	Stopped string `json:"stopped,omitempty"`
 	// RequestedBy is who has requested the run with conch jobs run or the web UI. It is empty for any other run.
 	RequestedBy string `json:"requestedBy,omitempty"`
+}
+
+// jobReplicaRow is a live replica of a job. Times are Unix milliseconds.
+type jobReplicaRow struct {
+	Host      string `json:"host"`
+	PID       int    `json:"pid"`
+	Started   int64  `json:"started"`
+	LineHash  string `json:"line,omitempty"`
+	LineSince int64  `json:"lineSince"`
+	AllowsRun bool   `json:"allowsRun,omitempty"`
+}
+
+func jobReplicaTable(replicas []jobrecord.Replica) table {
+	result := table{total: len(replicas)}
+	for i, r := range replicas {
+		result.add(fmt.Sprint(i), jobReplicaRow{r.Host, r.PID, r.Started.UnixMilli(), r.LineHash, r.LineSince.UnixMilli(), r.AllowsRun})
+	}
+	return result
 }
 
 // jobPauseRow is an active pause. Times are Unix milliseconds.
@@ -101,34 +117,27 @@ const maxOutputs = 2
 // set that tput sgr0 adds.
 var colourCode = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\(B)`)
 
-// jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
-func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
-	result := table{total: len(runs)}
+// jobRunTable returns a job's runs and the runs that they have replaced, the newest first. runs may be newer than the job's summary.
+func jobRunTable(runs []jobrecord.Run, j jobindex.Job) (result table) {
 	outputs, hasFailure := 0, false
-	addStderr := func(row *jobRunRow, text string) {
-		if outputs < maxOutputs && text != "" {
-			row.Stderr = colourCode.ReplaceAllString(jobrecord.LastBytes(text, jobrecord.MaxOutputBytes), "")
+	add := func(key string, run *jobrecord.Run, holdsLock bool) {
+		row := newJobRunRow(run, holdsLock)
+		if outputs < maxOutputs && run.Stderr != "" {
+			row.Stderr = colourCode.ReplaceAllString(jobrecord.LastBytes(run.Stderr, jobrecord.MaxOutputBytes), "")
 			outputs++
 		}
-		if !hasFailure && row.Failed && text == "" {
+		if !hasFailure && row.Failed && run.Stderr == "" {
 			row.NoOutput, _ = jobrecord.ExplainMissingOutput(&runs[len(runs)-1], cmp.Or(row.Host, "its host"))
 		}
 		hasFailure = hasFailure || row.Failed
-	}
-	newFailureRow := func(period jobrecord.Period, f *jobrecord.Failure) *jobRunRow {
-		if f == nil {
-			return nil
-		}
-		row := newJobRunRow(&jobrecord.Run{Period: period, Host: f.Host, Started: f.Started, Exit: f.Exit, Cause: f.Cause}, false)
-		addStderr(&row, f.Stderr)
-		return &row
+		result.add(key, row)
+		result.total++
 	}
 	for i, run := range slices.Backward(runs) {
-		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
-		addStderr(&row, run.Stderr)
-		row.Replaced = newFailureRow(run.Period, jobrecord.ReplacedFailure(&run))
-		row.First = newFailureRow(run.Period, jobrecord.FirstFailure(&run))
-		result.add(fmt.Sprint(i), row)
+		add(fmt.Sprint(i), &run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
+		for k, earlier := range slices.Backward(jobrecord.EarlierRuns(&run)) {
+			add(fmt.Sprint(i, ".", k), &earlier, false)
+		}
 	}
 	return result
 }
@@ -137,7 +146,7 @@ func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
 	row := jobRunRow{
 		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
-		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
+		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed, Stopped: jobrecord.DescribeStop(run),
 	}
 	if run.Under == "" {
 		row.Token = jsonID(run.Token)

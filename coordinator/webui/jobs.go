@@ -44,6 +44,8 @@ type jobsState struct {
 	notice  string                  // says which jobs a limit has left out
 	runs    table                   // only in the view of one job
 	runsOf  jobindex.Job
+
+	replicas table // only in the view of one job
 }
 
 // overdueCount caches [jobrecord.Summary.CountOverdue]. For a cron expression, the count changes only at a full minute.
@@ -73,6 +75,7 @@ func (p *UI) updateJobs(ctx context.Context, t *tab) {
 		one := p.cfg.Jobs.Read(ctx, query)
 		state.setList(one, &Request{})
 		state.updateRuns(ctx, p.cfg.Jobs, one)
+		state.updateReplicas(ctx, p.cfg.Jobs, one)
 	}
 	if all == nil && time.Since(state.counted) >= jobCountInterval {
 		all = p.cfg.Jobs.Read(ctx, jobindex.Query{MaxAge: warningInterval, ParseTime: jobCountParseTime, IsVisible: q.visiblePart.showsJob})
@@ -107,10 +110,19 @@ func (s *jobsState) updateRuns(ctx context.Context, index *jobindex.Index, one *
 	}
 }
 
+// updateReplicas reads the live replicas of a snapshot's only job.
+func (s *jobsState) updateReplicas(ctx context.Context, index *jobindex.Index, one *jobindex.Snapshot) {
+	if len(one.Jobs) == 0 {
+		s.replicas = table{}
+	} else if replicas, ok := index.ReadReplicas(ctx, one.Jobs[0].Name, one.Now, tabJobParseTime); ok {
+		s.replicas = jobReplicaTable(replicas)
+	}
+}
+
 // addTo adds the state to a frame.
 func (s *jobsState) addTo(f *frame) {
-	jobs, runs := s.jobs, s.runs
-	f.tables[jobsView], f.tables["runs"] = &jobs, &runs
+	jobs, runs, replicas := s.jobs, s.runs, s.replicas
+	f.tables[jobsView], f.tables["runs"], f.tables["replicas"] = &jobs, &runs, &replicas
 	f.objects["jobsNotice"], f.objects["jobCounts"] = s.notice, s.counts
 }
 

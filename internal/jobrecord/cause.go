@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -134,6 +135,35 @@ func RecordLoss(r *Record, token uint64, cause string, took time.Duration) bool 
 		}
 	}
 	return false
+}
+
+// IsStopUnexplained reports whether an operator has stopped a run, and the record says neither who nor why.
+func IsStopUnexplained(run *Run) bool {
+	return run.Cause == CauseBroken && run.StoppedBy == "" && run.StopReason == ""
+}
+
+// RecordStop adds the operator and the reason to the run with the given token, if that run needs them. It reports whether the record has
+// changed.
+func RecordStop(r *Record, token uint64, by, reason string) bool {
+	for i := range r.Runs {
+		if run := &r.Runs[i]; run.Token == token && IsStopUnexplained(run) {
+			run.StoppedBy, run.StopReason = TruncateText(by), TruncateText(reason)
+			return !IsStopUnexplained(run)
+		}
+	}
+	return false
+}
+
+// DescribeStop says who has stopped a run and why, as in "by ann: it hangs". It returns "" if neither is known.
+func DescribeStop(run *Run) string {
+	if run.StoppedBy == "" && run.StopReason == "" {
+		return ""
+	}
+	text := "by " + cmp.Or(TruncateText(run.StoppedBy), "an operator")
+	if run.StopReason != "" {
+		text += ": " + TruncateText(run.StopReason)
+	}
+	return text
 }
 
 // NeedsRestart reports whether a call at t repeats the last run because its command never started. That uses up no attempt.

@@ -17,6 +17,8 @@ type notes struct {
 	Skipped     *skip       `json:"skipped,omitempty"`
 	Rejected    *rejection  `json:"rejected,omitempty"`
 	Withdrawn   *withdrawal `json:"withdrawn,omitempty"`
+	// Listed is when a replica of conch cron first noted that it is listed for the job, or zero; see listing.go.
+	Listed time.Time `json:"listed,omitzero"`
 	// Standbys says, by a random ID of each replica, until when the replica waits for a free slot.
 	Standbys map[string]time.Time `json:"standbys,omitempty"`
 }

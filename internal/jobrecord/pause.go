@@ -79,6 +79,7 @@ type storedRun struct {
 	Replaced     *storedFailure `json:"replaced,omitempty"`
 	First        *storedFailure `json:"first,omitempty"`
 	ScheduledEnd time.Time      `json:"scheduled_end,omitzero"`
+	Earlier      []storedRun    `json:"earlier,omitempty"`
 }
 
 // isPause reports whether the element is a pause entry, whose period is empty.
@@ -125,6 +126,7 @@ func (r *Record) setRuns(stored []storedRun) {
 			s.Missed, s.Paused, r.Pause = p.Missed+afterPause, s.Missed-afterPause, nil
 		}
 		s.replaced, s.first, s.scheduledEnd = (*Failure)(s.Replaced), (*Failure)(s.First), s.ScheduledEnd
+		s.loadEarlierRuns()
 		r.Runs = append(r.Runs, s.Run)
 	}
 }

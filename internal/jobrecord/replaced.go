@@ -23,8 +23,8 @@ type Failure struct {
 // ReplacedFailure returns the latest failure among the earlier attempts of a run's period, or nil. The caller must not change it.
 func ReplacedFailure(run *Run) *Failure { return run.replaced }
 
-// FirstFailure returns the first failure of a run's period, if [ReplacedFailure] is a later failure. Otherwise it returns nil. Only one run
-// of a record has a first failure. The caller must not change it.
+// FirstFailure returns the first failed attempt of a run's period, if the run has replaced at least two failed attempts. Otherwise it
+// returns nil. A record keeps this attempt only for the latest period that has one. The caller must not change the result.
 func FirstFailure(run *Run) *Failure { return run.first }
 
 // replaceLast puts the next attempt in the place of the last run, and keeps the first and the latest failure of their period.
@@ -32,7 +32,7 @@ func (r *Record) replaceLast(next Run) {
 	last := r.Last()
 	next.replaced, next.first = last.replaced, last.first
 	if (next.Attempt > last.Attempt || last.Cause == CauseNotStarted) && last.failed(false) {
-		next.replaced, next.first = last.asFailure(), last.firstAttempt()
+		next.replaced, next.first = last.asFailure(), last.rootFailure()
 		if last.Done {
 			next.replaced.Attempt = last.Attempt
 		}
@@ -42,12 +42,14 @@ func (r *Record) replaceLast(next Run) {
 			r.Runs[i].first = nil
 		}
 	}
+	keepReplacedRun(last, &next)
 	*last = next
+	r.limitEarlierRuns()
 }
 
-// firstAttempt returns the earlier attempt that probably shows why r has failed, because later attempts often fail on its debris. It
-// returns nil if r is that attempt itself, or if the period has had a success.
-func (r *Run) firstAttempt() *Failure {
+// rootFailure returns the earlier failure of the period that most likely explains why r has failed, because later attempts often fail on
+// what the first attempt has left behind. It returns nil if no earlier attempt has started its command, or if the period has had a success.
+func (r *Run) rootFailure() *Failure {
 	switch {
 	case r.Done:
 		return nil

@@ -16,7 +16,7 @@ const (
 	StateOverrun               // the job is late or has missed a period, and its last run still holds the lock
 	StateLate                  // no run has started within the grace time
 	StateMissed                // a period has ended without a run
-	StateWarning               // a due time was skipped, a crontab is rejected, or a pause has lasted for maxQuietPause
+	StateWarning               // a due time was skipped, a crontab is rejected, replicas are gone or disagree, or a pause is too long
 	StatePaused                // also after a failure, which alerts again when the pause ends
 	StateRetrying              // see Summary.IsRetrying
 	StateRunning
@@ -54,7 +54,7 @@ func (s *Summary) State(now time.Time, running bool) State {
 		return StateLate
 	case isOverdue:
 		return StateMissed
-	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.IsPausedTooLong(now):
+	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.LacksReplica(now), s.Coverage.Disagrees, s.IsPausedTooLong(now):
 		return StateWarning
 	case isPaused:
 		return StatePaused

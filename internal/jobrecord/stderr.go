@@ -18,7 +18,7 @@ func KeepStderr(r *Record, token uint64, text string) bool {
 		return false
 	}
 	text = LastBytes(text, MaxOutputBytes)
-	first := last.firstAttempt()
+	first := last.rootFailure()
 	isReplaced := first == last.replaced
 	DropOutput(r)
 	if first == nil {

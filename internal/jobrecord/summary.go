@@ -53,6 +53,9 @@ type Summary struct {
 
 	declaration *declaration // the active declaration, which Record omits so that its methods evaluate no declared schedule
 	outcomes    string       // see recordedOutcomes
+
+	// Coverage is what the job's live replicas mean for its state. Summarize leaves it zero, because the record lists no replicas.
+	Coverage Coverage
 }
 
 // Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
@@ -128,7 +131,7 @@ func shortenFailure(f *Failure) *Failure {
 
 // shortenNotes returns the parts of the notes that monitoring reads.
 func shortenNotes(n notes) notes {
-	short := notes{Overdue: n.Overdue}
+	short := notes{Overdue: n.Overdue, Listed: n.Listed}
 	if n.Skipped != nil {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}
@@ -140,13 +143,14 @@ func shortenNotes(n notes) notes {
 	return short
 }
 
-// shortenRun drops a run's standard error and unknown fields, and cuts its other texts to the lengths that clients write.
+// shortenRun drops the details of a run that monitoring does not read, and cuts its other texts to the lengths that clients write.
 func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr, run.Keeps = clonePrefix(run.Zone, maxZoneBytes), "", ""
 	run.Cause, run.Trigger = clonePrefix(run.Cause, maxCauseBytes), clonePrefix(run.Trigger, maxCauseBytes)
-	run.replaced, run.first, run.unknown = nil, nil, ""
+	run.replaced, run.first, run.earlier, run.unknown = nil, nil, nil, ""
+	run.StoppedBy, run.StopReason = "", ""
 	return run
 }
 
@@ -265,6 +269,9 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 	}
 	if rejection := s.DescribeRejectedCrontab(now); rejection != "" {
 		problems = append(problems, rejection)
+	}
+	if coverage := s.DescribeCoverage(now); coverage != "" {
+		problems = append(problems, coverage)
 	}
 	return strings.Join(problems, ", and ")
 }

@@ -70,9 +70,15 @@ func (r *storedRecord) findUnknownFields(value []byte) {
 }
 
 func (s *storedRun) findUnknownFields(value []byte) {
-	var raw struct{ Replaced, First json.RawMessage }
+	var raw struct {
+		Replaced, First json.RawMessage
+		Earlier         []json.RawMessage
+	}
 	_ = json.Unmarshal(value, &raw) // value has been decoded into stricter types
 	s.unknown = unknownFieldsOf[storedRun](value)
+	for i := range min(len(s.Earlier), len(raw.Earlier)) {
+		s.Earlier[i].unknown = unknownFieldsOf[storedRun](raw.Earlier[i])
+	}
 	if s.Replaced != nil {
 		s.Replaced.unknown = unknownFieldsOf[Failure](raw.Replaced)
 	}

@@ -92,6 +92,9 @@ type Caller struct {
 	Keeps string
 	// Requested says that User has asked for the Extra run from another machine.
 	Requested bool
+	// Replica says that a replica of conch cron makes the call. After a scheduled run of any other caller, the job no longer warns
+	// that it has no replica.
+	Replica bool
 
 	state callState
 	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
@@ -228,7 +231,11 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 	if !now.IsZero() {
 		run.Started = now.UTC()
 	}
-	r.Put(c.Schedule, run)
+	if c.Replica {
+		jobrecord.PutFromReplica(&r, c.Schedule, run)
+	} else {
+		r.Put(c.Schedule, run)
+	}
 	err = writeRecord(lock, r)
 	if err == nil {
 		c.noteSkew(called, now)

@@ -98,6 +98,9 @@ type Record = jobrecord.Record
 //	Keeps            string // what the caller stores in Stderr: "stderr", "output" for both streams, or "" if that is unknown
 //	Trigger          string // "manual" for an extra run, "request" for an extra run that User has requested, or "" for a scheduled run
 //
+//	StoppedBy  string // the operator who has stopped the run, or ""
+//	StopReason string // that operator's reason, or ""
+//
 // The causes are "signal", "time_limit", "stalled", "broken", "expired", "not_started" and "restored". Later versions may add others.
 //
 // Methods:

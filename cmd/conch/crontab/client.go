@@ -15,9 +15,6 @@ import (
 // reconnect continually.
 const minConnectionAge = 5 * time.Second
 
-// maxTenures limits the result of [Store.Tenures]. Skipped calls may have held the lock since a job's last run.
-const maxTenures = 20
-
 // Store is the scheduler's access to the records and locks of jobs. Its methods are safe for concurrent use.
 type Store interface {
 	Read(ctx context.Context, job string) (Snapshot, error)
@@ -108,7 +105,7 @@ func (c *Client) IsHeld(ctx context.Context, job string, token uint64) (isHeld b
 // Tenures implements [Store].
 func (c *Client) Tenures(ctx context.Context, job string) (tenures []sdk.Tenure, err error) {
 	err = c.request(ctx, func(ctx context.Context, client *sdk.Client) error {
-		history, err := client.LockHistory(ctx, job, maxTenures)
+		history, err := client.LockHistory(ctx, job, run.RecentTenures)
 		tenures = history.Tenures
 		return err
 	})

@@ -29,6 +29,8 @@
 // Between due times, the reconciler visits the records for monitoring. It reports a rejected file and unsupported settings, replaces the
 // schedule of a replica that has left, and records how a lost run ended.
 //
+// The [Roster] lists the replica and its jobs in keys of a session, so that monitoring notices missing replicas and different lines.
+//
 // # Requests
 //
 // conch jobs run and the web UI ask for a run by holding the job's lock for a moment; see [run.JobRequest]. A replica watches the lock of

@@ -282,7 +282,8 @@ func (c *fakeCluster) startReplica(name, text string, maxRunning int) *fakeRepli
 	messages := report.New(io.Discard, false)
 	messages.Now, messages.Zone = time.Now, time.UTC
 	s := &Scheduler{
-		Load: r.load, Open: func(*Job) Store { return replicaStore{c, r} }, Processes: r, MaxRunning: maxRunning, Signals: r.signals,
+		Roster: noRoster{},
+		Load:   r.load, Open: func(*Job) Store { return replicaStore{c, r} }, Processes: r, MaxRunning: maxRunning, Signals: r.signals,
 		Host: name, Messages: messages, Warn: r.logf, Inform: r.logf,
 	}
 	go func() {

@@ -29,8 +29,9 @@ type loadedFile struct {
 // reconciler is the goroutine that keeps the records true between due times. It never causes a call. It logs no failures, because its next
 // round tries again, and the workers report whatever keeps a job from running.
 type reconciler struct {
-	host  string
-	files chan loadedFile // holds only the latest file
+	host   string
+	roster Roster
+	files  chan loadedFile // holds only the latest file
 
 	file       loadedFile
 	next       int             // the index of the job whose turn is next
@@ -38,8 +39,8 @@ type reconciler struct {
 	failed     map[*group]bool // the groups that an outage has failed in this round
 }
 
-func newReconciler(host string) *reconciler {
-	return &reconciler{host: host, files: make(chan loadedFile, 1), failed: map[*group]bool{}}
+func newReconciler(host string, roster Roster) *reconciler {
+	return &reconciler{host: host, roster: roster, files: make(chan loadedFile, 1), failed: map[*group]bool{}}
 }
 
 // setFile replaces the reconciler's file, and does not block. Only the scheduler's goroutine may call it.
@@ -63,6 +64,10 @@ func (c *reconciler) run() {
 				return
 			}
 			c.file = f
+		case <-c.roster.Listed():
+			for _, o := range c.file.jobs {
+				c.reconcile(o)
+			}
 		case <-ticker.C:
 			for range min(len(c.file.jobs), maxJobsPerRound) {
 				c.next = (c.next + 1) % len(c.file.jobs)
@@ -73,15 +78,16 @@ func (c *reconciler) run() {
 	}
 }
 
-// reconcile replaces a schedule that another replica has withdrawn, records the end of a run that was lost with its machine, and
-// reports an unsupported setting.
+// reconcile replaces a schedule that another replica has withdrawn, records the end of a run that was lost with its machine, reports an
+// unsupported setting, and notes whether the job has a listed replica.
 func (c *reconciler) reconcile(o order) {
 	c.amend(o, func(r *once.Record, cluster time.Time) bool {
 		o.noteContest(r)
 		isReplaced := jobrecord.ReplaceWithdrawn(r, o.job.Schedule, cluster.Add(-time.Since(o.loaded)))
 		visitInterval := reconcileInterval * time.Duration(1+len(c.file.jobs)/maxJobsPerRound)
 		isNoted := jobrecord.SetUnsupported(r, c.host, c.file.unsupported[o.job.Name], cluster, visitInterval)
-		return o.explainLoss(r) || isReplaced || isNoted
+		isListingNoted := c.roster.Reconcile(o.job, r, cluster)
+		return o.explainLoss(r) || isReplaced || isNoted || isListingNoted
 	})
 }
 

@@ -47,6 +47,7 @@ type Scheduler struct {
 	// Open returns the store for all jobs that have the Connection of the given job.
 	Open       func(job *Job) Store
 	Processes  Processes
+	Roster     Roster
 	MaxRunning int // the limit of simultaneous calls, or 0
 	Signals    <-chan os.Signal
 
@@ -79,7 +80,7 @@ type scheduledJob struct {
 // has forwarded to those commands because the request was repeated.
 func (s *Scheduler) Run() syscall.Signal {
 	s.running, s.slots = map[int]string{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
-	s.id, s.reconciler = rand.Text(), newReconciler(s.Host)
+	s.id, s.reconciler = rand.Text(), newReconciler(s.Host, s.Roster)
 	s.workers.Go(s.reconciler.run)
 	timer := time.NewTimer(s.tick())
 	defer timer.Stop()
@@ -108,6 +109,7 @@ func isStopRequest(sig os.Signal) bool {
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
 	jobs, isRejected := s.Load()
+	s.Roster.SetJobs(jobs)
 	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}}
 	now := time.Now()
 	oldJobs, oldGroups := s.jobs, s.groups
@@ -225,6 +227,7 @@ func (s *Scheduler) stop() (forwarded syscall.Signal) {
 		j.cancel()
 	}
 	close(s.reconciler.files)
+	s.workers.Go(s.Roster.Stop)
 	running := s.reap(0)
 	if running > 0 {
 		s.Warn("stopping when the running jobs have ended; a second signal is forwarded to them")

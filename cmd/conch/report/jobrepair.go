@@ -26,6 +26,13 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 		t.addLine("to list the file's errors, on that host:")
 		t.addLine("  conch cron --check FILE")
 	}
+	if s.LacksReplica(j.Now) {
+		t.addLine("the job has no live replica: start conch cron with its line or, if the job is retired, remove it")
+		t.addLine("  %s", j.removeCommand())
+	}
+	if s.Coverage.Disagrees {
+		t.addLine("the job %s: give all replicas the same crontab", s.DescribeCoverage(j.Now))
+	}
 	if s.IsPausedTooLong(j.Now) {
 		t.addLine("to end the pause:")
 		t.addLine("  %s", j.resumeCommand())
@@ -58,6 +65,13 @@ func (j *Job) resumeCommand() string {
 		return shellcmd.Format("conch jobs resume --cell=%s %s", j.Cell, j.Name)
 	}
 	return shellcmd.Format("conch jobs resume %s", j.Name)
+}
+
+func (j *Job) removeCommand() string {
+	if j.Cell != "" {
+		return shellcmd.Format("conch jobs rm --cell=%s %s", j.Cell, j.Name)
+	}
+	return shellcmd.Format("conch jobs rm %s", j.Name)
 }
 
 // StopCommand returns the command that stops the job's last run. While the job is paused, no retry follows.

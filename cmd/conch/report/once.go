@@ -23,16 +23,16 @@ type jobRunJSON struct {
 	Replaced *jobrecord.Failure `json:"replaced,omitempty"`
 	// First is the first failure in the run's period, if Replaced is a later failure.
 	First *jobrecord.Failure `json:"first,omitempty"`
+	// Earlier holds the [jobrecord.EarlierRuns]. Only the status of one job has it.
+	Earlier []jobRunJSON `json:"earlier,omitempty"`
 }
 
 func newJobRunJSON(run once.Run, running bool) jobRunJSON {
-	return jobRunJSON{run, run.Result(running), jobrecord.ReplacedFailure(&run), jobrecord.FirstFailure(&run)}
+	return jobRunJSON{Run: run, State: run.Result(running), Replaced: jobrecord.ReplacedFailure(&run), First: jobrecord.FirstFailure(&run)}
 }
 
-// earlierFailures returns the recorded failures that the run has replaced, oldest first.
-func (r *jobRunJSON) earlierFailures() []*jobrecord.Failure {
-	return slices.DeleteFunc([]*jobrecord.Failure{r.First, r.Replaced}, func(f *jobrecord.Failure) bool { return f == nil })
-}
+// withEarlier returns the runs that r has replaced, and then r.
+func (r *jobRunJSON) withEarlier() []jobRunJSON { return slices.Concat(r.Earlier, []jobRunJSON{*r}) }
 
 // describeResult returns the exit code and the cause of a failed or lost run, or else the run's state.
 func (r *jobRunJSON) describeResult() string {
@@ -65,12 +65,26 @@ type Job struct {
 	Invalid error // why the job's key holds no valid record; Record is then empty
 	// IsOwnRun says that this process is part of the run in progress, as the check of a heartbeat job is.
 	IsOwnRun bool
+	// Replicas are the live replicas of conch cron. The list is nil, and Coverage is zero, if they are unknown.
+	Replicas []jobrecord.Replica
+	Coverage jobrecord.Coverage
+}
+
+// Summarize returns the job's summary, with its coverage. ok is false if the record describes no job.
+func (j *Job) Summarize() (s jobrecord.Summary, ok bool) {
+	s, ok = jobrecord.Summarize(j.Record)
+	s.Coverage = j.Coverage
+	return s, ok
 }
 
 func (j *Job) runs() []jobRunJSON {
 	runs := make([]jobRunJSON, 0, len(j.Runs))
 	for i, run := range j.Runs {
-		runs = append(runs, newJobRunJSON(run, j.Running && i == len(j.Runs)-1))
+		entry := newJobRunJSON(run, j.Running && i == len(j.Runs)-1)
+		for _, earlier := range jobrecord.EarlierRuns(&run) {
+			entry.Earlier = append(entry.Earlier, newJobRunJSON(earlier, false))
+		}
+		runs = append(runs, entry)
 	}
 	return runs
 }
@@ -80,7 +94,7 @@ func (j *Job) Problem() string {
 	if j.Invalid != nil {
 		return jobrecord.DescribeInvalid(j.Invalid)
 	}
-	if s, ok := jobrecord.Summarize(j.Record); ok {
+	if s, ok := j.Summarize(); ok {
 		if j.IsOwnRun {
 			s.IgnorePriorFailure()
 		}
@@ -100,7 +114,7 @@ func (j *Job) State() JobState {
 	if j.Invalid != nil {
 		return JobState{jobrecord.StateInvalid.String(), jobrecord.DescribeInvalid(j.Invalid)}
 	}
-	if s, ok := jobrecord.Summarize(j.Record); ok {
+	if s, ok := j.Summarize(); ok {
 		return j.stateOf(&s)
 	}
 	return JobState{}
@@ -181,7 +195,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 	of := func(j Job) entry {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Invalid: j.Invalid != nil}
 		e.Problem = jobrecord.ProblemForJSON(j.Problem())
-		summary, ok := jobrecord.Summarize(j.Record)
+		summary, ok := j.Summarize()
 		if !ok {
 			e.JobState = j.State()
 			return e
@@ -230,18 +244,19 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 // Job prints the runs of a job, oldest first, and its missed and paused periods.
 func (p *Printer) Job(j Job) error {
 	runs := j.runs()
-	summary, isJob := jobrecord.Summarize(j.Record)
+	summary, isJob := j.Summarize()
 	if p.JSON {
 		_, missed := j.Missed(j.Now)
 		return p.WriteJSON(struct {
-			Name        string           `json:"name"`
-			EveryMillis int64            `json:"every_ms"`
-			Runs        []jobRunJSON     `json:"runs"`
-			Missed      int              `json:"missed"` // the number of periods missed since the newest run
-			Pause       *pauseJSON       `json:"pause,omitempty"`
-			Declared    *declarationJSON `json:"declared,omitempty"`
+			Name        string              `json:"name"`
+			EveryMillis int64               `json:"every_ms"`
+			Runs        []jobRunJSON        `json:"runs"`
+			Missed      int                 `json:"missed"` // the number of periods missed since the newest run
+			Pause       *pauseJSON          `json:"pause,omitempty"`
+			Declared    *declarationJSON    `json:"declared,omitempty"`
+			Replicas    []jobrecord.Replica `json:"replicas"`
 			JobState
-		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary), j.State()})
+		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary), j.Replicas, j.State()})
 	}
 	if !isJob {
 		return p.Line("no recorded run of %s: list the jobs with conch jobs ls", Escape(j.Name))
@@ -269,11 +284,18 @@ func (p *Printer) Job(j Job) error {
 	if rows := p.historyRows(&j, runs); len(rows) > 0 {
 		t.addTable("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
 	}
-	for _, run := range runs {
-		for _, failure := range run.earlierFailures() {
-			t.addOutput(run.Keeps, p.FormatTime(failure.Started), failure.Stderr)
+	for _, latest := range runs {
+		for _, run := range latest.withEarlier() {
+			if stop := jobrecord.DescribeStop(&run.Run); stop != "" {
+				t.addLine("the run started at %s was stopped %s", p.FormatTime(run.Started), SingleLine(stop))
+			}
 		}
-		t.addOutput(run.Keeps, p.FormatTime(run.Started), run.Stderr)
+	}
+	t.addReplicas(j.Replicas)
+	for _, latest := range runs {
+		for _, run := range latest.withEarlier() {
+			t.addOutput(latest.Keeps, p.FormatTime(run.Started), run.Stderr)
+		}
 	}
 	t.addRepairSteps(&j, &summary)
 	return t.write()
@@ -287,7 +309,7 @@ func (j *Job) missedBeforePause() int {
 	return j.Pause.Missed
 }
 
-// historyRows returns a row for each run of a job, for each failure that a run has replaced, and for each gap between the runs.
+// historyRows returns a row for each run of a job, for each run that another has replaced, and for each gap between the runs.
 func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 	addGap := func(from string, missed, paused int) {
 		var counts []string
@@ -305,31 +327,53 @@ func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 	for _, run := range runs {
 		addGap(gapBegin, run.Missed, run.Paused)
 		gapBegin = p.FormatTime(run.End)
-		for _, failure := range run.earlierFailures() {
-			result := jobrecord.FailureLabel(failure.Exit, failure.Cause) + ", repeated"
-			rows = append(rows, []string{p.FormatTime(run.Begin), result, p.FormatTime(failure.Started), "", Escape(failure.Host)})
+		for _, earlier := range run.Earlier {
+			rows = append(rows, p.runRow(&earlier, true))
 		}
-		result, took := run.describeResult(), ""
-		if run.Attempt > 1 {
-			result += ", " + Ordinal(run.Attempt) + " run"
-		}
-		if run.Attempt > 1 && run.Attempt <= run.MaxAttempts {
-			result += fmt.Sprintf(" of %d", run.MaxAttempts)
-		}
-		if run.Trigger == jobrecord.TriggerRequest {
-			result += ", requested"
-		}
-		if end, ok := jobrecord.EndOf(&run.Run); ok {
-			took = Duration(max(0, end.Sub(run.Started)))
-		}
-		rows = append(rows, []string{
-			p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), fmt.Sprint(run.Token),
-		})
+		rows = append(rows, p.runRow(&run, false))
 	}
 	addGap(gapBegin, j.missedBeforePause(), 0)
 	gap, missed := j.Missed(j.Now)
 	addGap(p.FormatTime(gap.Begin), missed, 0)
 	return rows
+}
+
+// runRow returns the row of a run in the history of its job. isReplaced says that the period has a later run.
+func (p *Printer) runRow(run *jobRunJSON, isReplaced bool) []string {
+	result, took := run.describeResult(), ""
+	if isReplaced && jobrecord.IsFailure(run.State) {
+		result += ", repeated"
+	}
+	if run.Attempt > 1 {
+		result += ", " + Ordinal(run.Attempt) + " run"
+	}
+	if run.Attempt > 1 && run.Attempt <= run.MaxAttempts {
+		result += fmt.Sprintf(" of %d", run.MaxAttempts)
+	}
+	if run.Trigger == jobrecord.TriggerRequest {
+		result += ", requested"
+	}
+	if end, ok := jobrecord.EndOf(&run.Run); ok {
+		took = Duration(max(0, end.Sub(run.Started)))
+	}
+	return []string{
+		p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), uintOrBlank(run.Token),
+	}
+}
+
+// addReplicas adds a table of a job's live replicas, if it has any.
+func (t *textReport) addReplicas(replicas []jobrecord.Replica) {
+	if len(replicas) == 0 {
+		return
+	}
+	var rows [][]string
+	for _, r := range replicas {
+		rows = append(rows, []string{
+			Escape(r.Host), fmt.Sprint(r.PID), t.p.FormatTime(r.Started), Escape(r.LineHash), t.p.FormatTime(r.LineSince),
+		})
+	}
+	t.addLine("")
+	t.addTable("", []string{"REPLICA", "PID", "STARTED", "LINE HASH", "LINE LOADED"}, rows)
 }
 
 // addOutput adds the output that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.

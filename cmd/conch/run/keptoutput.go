@@ -1,7 +1,6 @@
 package run
 
 import (
-	"fmt"
 	"strings"
 	"unicode/utf8"
 
@@ -93,11 +92,9 @@ func (e *excerpt) String() string {
 			tail = tail[1:]
 		}
 	}
-	omitted := omissionLine(e.total - int64(len(head)+len(tail)))
+	omitted := jobrecord.OmissionLine(e.total - int64(len(head)+len(tail)))
 	return strings.ToValidUTF8(endLine(string(head))+omitted+string(tail), "?")
 }
-
-func omissionLine(bytes int64) string { return fmt.Sprintf("[bytes omitted: %d]\n", bytes) }
 
 func endLine(text string) string { return strings.TrimSuffix(text, "\n") + "\n" }
 

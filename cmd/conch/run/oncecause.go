@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"syscall"
@@ -43,22 +44,52 @@ func isTransientStartFailure(err error) bool {
 	return false
 }
 
-// ExplainLosses gives a cause and a duration to the runs without an end whose tenures of the job's lock are over. It reports whether the
-// record has changed. A run may have recorded its end since r was read, so r may be written only by compare-and-swap.
+// ExplainLosses adds what the tenures of the job's lock say about the lost runs: the cause, the duration, and who has stopped the run. It
+// reports whether the record has changed. A run may have recorded its end since r was read, so r may be written only by compare-and-swap.
 func ExplainLosses(r *once.Record, tenures []sdk.Tenure) (isChanged bool) {
 	for _, run := range r.Runs {
 		i := slices.IndexFunc(tenures, func(t sdk.Tenure) bool { return uint64(t.Token) == run.Token && t.ToTime != nil })
-		if i < 0 || !jobrecord.IsUnexplained(&run) {
+		if i < 0 {
 			continue
 		}
-		cause := ""
-		switch tenures[i].Ended {
-		case sdk.ReasonExpired:
-			cause = jobrecord.CauseExpired
-		case sdk.ReasonBroken, sdk.ReasonEnded:
-			cause = jobrecord.CauseBroken
+		t := tenures[i]
+		if jobrecord.IsUnexplained(&run) && jobrecord.RecordLoss(r, run.Token, causeOfEnd(t.Ended), t.ToTime.Sub(t.FromTime)) {
+			isChanged = true
 		}
-		isChanged = jobrecord.RecordLoss(r, run.Token, cause, tenures[i].ToTime.Sub(tenures[i].FromTime))
+		if jobrecord.RecordStop(r, run.Token, operatorOf(t), t.Reason) {
+			isChanged = true
+		}
 	}
 	return isChanged
+}
+
+// causeOfEnd returns the cause for a run whose tenure has ended in the given way, or "".
+func causeOfEnd(reason sdk.EndReason) string {
+	switch reason {
+	case sdk.ReasonExpired:
+		return jobrecord.CauseExpired
+	case sdk.ReasonBroken, sdk.ReasonEnded:
+		return jobrecord.CauseBroken
+	}
+	return ""
+}
+
+// operatorOf names who has ended a tenure. Operators choose their own names, so the authenticated identity comes first.
+func operatorOf(t sdk.Tenure) string {
+	if t.ByIdentity != "" && t.By != "" && t.ByIdentity != t.By {
+		return t.ByIdentity + " as " + t.By
+	}
+	return cmp.Or(t.ByIdentity, t.By)
+}
+
+// RecentTenures is how many holders of a job's lock explain its last run. Skipped calls may have held the lock since that run.
+const RecentTenures = 20
+
+// readRecentTenures returns the latest holders of the job's lock, or nil if they cannot be read in time.
+func (j *onceRun) readRecentTenures() []sdk.Tenure {
+	ctx, done := j.cleanupContext(min(j.program.Timeout, closeTimeout))
+	defer done()
+	c, _ := j.clientAndSession()
+	history, _ := c.LockHistory(ctx, j.job.Name, RecentTenures)
+	return history.Tenures
 }

@@ -1,11 +1,12 @@
 // Package jobindex keeps a summary of each periodic job in a cell, for metrics, warnings and the web UI.
 //
-// A read has three steps:
+// A read has four steps:
 //
 //  1. List the keys under once/ with their revisions. Concurrent reads share this scan.
 //  2. Parse the records that have changed, on the reader's goroutine and for a limited time. A reader parses only the records that it
 //     may see, and holds no lock of the index meanwhile, so one team's records cannot delay another team's reads.
 //  3. Check which unfinished runs still hold their locks.
+//  4. Read the keys in which the replicas of conch cron list their jobs.
 //
 // The cell's event loop only looks up keys and locks, in short steps. A snapshot says if a limit has left jobs out.
 package jobindex
@@ -90,7 +91,8 @@ type Config struct {
 
 // Index provides snapshots of a cell's jobs. It is safe for concurrent use. Its methods must not be called on the event loop.
 type Index struct {
-	cfg Config
+	cfg      Config
+	listings listingCache
 
 	mu     sync.Mutex // serializes scans
 	latest *keyScan
@@ -105,7 +107,9 @@ type keyScan struct {
 }
 
 // New returns an empty Index.
-func New(cfg Config) *Index { return &Index{cfg: cfg, latest: &keyScan{}} }
+func New(cfg Config) *Index {
+	return &Index{cfg: cfg, listings: listingCache{byKey: map[string]*cachedListing{}}, latest: &keyScan{}}
+}
 
 // Read returns the current state of the selected jobs.
 func (x *Index) Read(ctx context.Context, q Query) *Snapshot {
@@ -122,12 +126,13 @@ func (x *Index) Read(ctx context.Context, q Query) *Snapshot {
 	parsed := slices.DeleteFunc(visible, func(e *entry) bool { return e.parsed.Load() == nil })
 	s.Unparsed -= len(parsed)
 	s.Stale = !ok || !x.markLost(ctx, parsed)
-	s.Jobs = make([]Job, 0, len(parsed))
-	for _, e := range parsed {
-		if p := e.parsed.Load(); p.summary != nil || p.err != nil {
-			s.Jobs = append(s.Jobs, Job{Name: e.name, Summary: p.summary, Invalid: p.err, Running: p.isUnfinished() && !e.lost.Load()})
-		}
+	jobs := slices.DeleteFunc(parsed, func(e *entry) bool { return e.parsed.Load().summary == nil && e.parsed.Load().err == nil })
+	s.Jobs = make([]Job, len(jobs))
+	for i, e := range jobs {
+		p := e.parsed.Load()
+		s.Jobs[i] = Job{Name: e.name, Summary: p.summary, Invalid: p.err, Running: p.isUnfinished() && !e.lost.Load()}
 	}
+	s.Stale = s.Stale || !x.addCoverage(ctx, s, jobs, q.ParseTime)
 	return s
 }
 

@@ -23,6 +23,8 @@ type entry struct {
 	parseOnce sync.Once
 	parsed    atomic.Pointer[parsedRecord] // nil until the record is parsed
 	lost      atomic.Bool                  // at the latest check, the unfinished last run no longer held its token
+
+	withCoverage atomic.Pointer[jobrecord.Summary] // the latest copy of the summary that summaryWith has made, or nil
 }
 
 // parsedRecord is the result of parsing a key. It is immutable.

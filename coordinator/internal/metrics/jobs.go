@@ -55,6 +55,12 @@ func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
 	if j.HasRejectedCrontab(now) {
 		put("conch_job_crontab_rejected", 1, j.Name)
 	}
+	if j.LacksReplica(now) {
+		put("conch_job_without_replica", 1, j.Name)
+	}
+	if j.Coverage.Disagrees {
+		put("conch_job_replicas_disagree", 1, j.Name)
+	}
 	var runningFor time.Duration
 	if j.Running {
 		runningFor = max(0, now.Sub(j.Last().Started))

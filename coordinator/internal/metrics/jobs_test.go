@@ -60,14 +60,18 @@ func TestJobInLongRunExportsItsTimesAndItsEarlierFailure(t *testing.T) {
 		{"end":"1970-01-01T00:02:00Z","started":"1970-01-01T00:01:00Z","cause":"time_limit","duration_ms":7000},
 		{"end":"1970-01-01T00:03:00Z","started":"1970-01-01T00:02:00Z"}],
 		"skipped":{"cron":"@daily","due":"1970-01-01T00:02:10Z","until":"1970-01-02T00:00:00Z"},
-		"rejected":{"until":"1970-01-02T00:00:00Z"}}`))
+		"rejected":{"until":"1970-01-02T00:00:00Z"},"listed":"1970-01-01T00:00:00Z"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	summary, _ := jobrecord.Summarize(r)
+	summary.Coverage = jobrecord.Coverage{IsEmpty: true, Disagrees: true}
 	for isDetailed, want := range map[bool]map[string]float64{
 		true:  {"last_success_timestamp_seconds": 5, "last_run_duration_seconds": 7, "running_seconds": 70, "failed_runs": 1},
-		false: {"last_run_failed": 1, "running_seconds": 70, "period_seconds": 60, "skipped": 1, "crontab_rejected": 1},
+		false: {
+			"last_run_failed": 1, "running_seconds": 70, "period_seconds": 60, "skipped": 1, "crontab_rejected": 1,
+			"without_replica": 1, "replicas_disagree": 1,
+		},
 	} {
 		got := map[string]float64{}
 		put := func(name string, v float64, _ ...string) { got[name] = v }

@@ -141,8 +141,8 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 		visitView(tab, "#/job/invoices"), waitForText(tab, "This job is late for its run of"), waitForText(tab, "Scheduled since"),
 		waitUntil(tab, "!document.querySelector('p.warning').innerText.includes('UTC')"), // The footer names the zone of all times.
 		waitForText(tab, "This job has never run."), waitUntil(tab, "!document.body.innerText.includes('conch once run')"),
-		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 on worker-with-a-long-name-01"), waitForText(tab, "Killed"),
-		waitUntil(tab, "document.querySelectorAll('.plot rect').length === 3"),
+		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 worker-with-a-long-name-01"), waitForText(tab, "Killed"),
+		waitUntil(tab, "document.querySelectorAll('.plot rect').length === 4"),
 	)
 }
 

@@ -1,6 +1,6 @@
-// The view of one job: its failure, its schedule, its pause and its stored runs.
+// The view of one job: its failure, its schedule, its pause, its replicas and its stored runs.
 
-/** @import { Column, Job, JobRun, OnDemandView, View } from './types.js' */
+/** @import { Column, Job, JobReplica, JobRun, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { durationOf, durationPlot, stateMark, stateOf, strip } from './jobmarks.js';
 import { interval, missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
@@ -19,15 +19,6 @@ function duration(v, run) {
 /** @param {JobRun} run */
 const attempt = ({ attempt: n = 0, attempts }) => (attempts ? `${n} of ${attempts}` : n > 1 && n);
 
-/** Returns the runs and the failed attempts that they have replaced, newest first. @param {JobRun[]} runs */
-const allAttempts = (runs) => runs.flatMap((r) => [r, r.replaced ?? [], r.first ?? []].flat());
-
-/** Describes the failed attempts that a run has replaced. @param {View} v @param {JobRun} run */
-function earlierFailure(v, run) {
-  const earlier = allAttempts([run]).slice(1).reverse();
-  return earlier.map(({ result, host, started }) => `${result}${host ? ` on ${host}` : ''} at ${moment(started, v.now)}`).join('; ');
-}
-
 /** @type {(v: View) => Column<JobRun>[]} */
 const columns = (v) => [
   { head: 'Started', show: (r) => moment(r.started, v.now) },
@@ -37,7 +28,7 @@ const columns = (v) => [
   { head: 'Due', class: 'right quiet rest', show: (r) => moment(r.due, v.now) },
   { head: 'Attempt', optional: true, class: 'right full', label: 'attempt', show: attempt },
   { head: 'Requested by', optional: true, class: 'full wrap', label: 'requested by', show: (r) => r.requestedBy },
-  { head: 'Earlier failure', optional: true, class: 'full wrap', label: 'earlier', mark: () => 'amber', show: (r) => earlierFailure(v, r) },
+  { head: 'Stopped', optional: true, class: 'full wrap', label: 'stopped', show: (r) => r.stopped },
   {
     head: 'Missed before', optional: true, class: 'right full', label: 'missed before', mark: () => 'amber',
     show: (r) => r.missed && count(r.missed),
@@ -58,9 +49,27 @@ function facts(v, job) {
     <dt>Lock</dt><dd>${lockLink(job.name)}</dd></dl>`;
 }
 
+/** @type {(v: View) => Column<JobReplica>[]} */
+const replicaColumns = (v) => [
+  { head: 'Host', class: 'wrap', show: (r) => hostLink(r.host) },
+  { head: 'PID', class: 'right quiet top', label: 'pid', show: (r) => r.pid },
+  { head: 'Started', class: 'right full', label: 'started', show: (r) => moment(r.started, v.now) },
+  { head: 'Line hash', class: 'full', label: 'line hash', show: (r) => html`<code>${r.line}</code>` },
+  { head: 'Line loaded', class: 'right full', label: 'line loaded', show: (r) => moment(r.lineSince, v.now) },
+];
+
+/** Lists the live replicas of conch cron that have the job's line. @param {View} v */
+function replicaList(v) {
+  const { replicas } = v.picture.tables, list = [...replicas?.rows.values() ?? []];
+  if (!replicas || !list.length) return nothing;
+  const differ = new Set(list.flatMap((r) => r.line ?? [])).size > 1;
+  return html`<h2>Replicas <small>${count(list.length)} live${differ ? ', with different lines' : ''}</small></h2>
+    ${table(v, 'Replicas', replicaColumns(v), list, replicas.keys)}`;
+}
+
 /** Renders the output that the first and the last failed attempt have kept. @param {View} v @param {JobRun[]} runs */
 function keptOutput(v, runs) {
-  return allAttempts(runs).filter((r) => r.stderr).reverse().map(({ stderr = '', started, result }, i, all) => {
+  return runs.filter((r) => r.stderr).reverse().map(({ stderr = '', started, result }, i, all) => {
     const lines = stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
     const title = all.length === 1 ? 'Output' : `Output of the ${i === 0 ? 'first' : 'last'} failure`;
     return html`<h2>${title} <small>${result}, started ${moment(started, v.now)}</small></h2>
@@ -70,7 +79,7 @@ function keptOutput(v, runs) {
 
 /** Says how and where the latest failure ended, and where its output is. @param {View} v @param {JobRun[]} runs */
 function lastFailure(v, runs) {
-  const run = allAttempts(runs).find((r) => r.failed);
+  const run = runs.find((r) => r.failed);
   if (!run) return nothing;
   return html`<h2>Last failure</h2><dl>
     <dt>Result</dt><dd><span class="red">${run.result}</span>${run.ended ? ` after ${duration(v, run)}` : ''}${
@@ -78,6 +87,7 @@ function lastFailure(v, runs) {
     <dt>Host</dt><dd>${hostLink(run.host) || 'unknown'}</dd>
     <dt>Started</dt><dd>${moment(run.started, v.now)} (${relative(v, run.started)})</dd>
     ${run.requestedBy ? html`<dt>Requested by</dt><dd>${run.requestedBy}</dd>` : nothing}
+    ${run.stopped ? html`<dt>Stopped</dt><dd>${run.stopped}</dd>` : nothing}
     ${run.noOutput ? html`<dt>Output</dt><dd>${run.noOutput}</dd>` : nothing}</dl>`;
 }
 
@@ -134,7 +144,7 @@ export function draw(v) {
       <span role="status" class=${!v.told && request?.isWarning ? 'amber' : ''}>${v.told || request?.text}</span></p>
     ${problem}${missingPermissions(v, job)}
     ${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
-    ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${durationPlot(v, list)}
+    ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${replicaList(v)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [

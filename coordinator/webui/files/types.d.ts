@@ -54,8 +54,9 @@ export interface Job {
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; stderr?: string; noOutput?: string; replaced?: JobRun; first?: JobRun; token?: string; requestedBy?: string;
+  missed?: number; stderr?: string; noOutput?: string; stopped?: string; token?: string; requestedBy?: string;
 }
+export interface JobReplica { host: string; pid: number; started: Time; line?: string; lineSince: Time; allowsRun?: boolean }
 export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
 
 /** A tenure as LockHistory of the contract has it. */
@@ -79,7 +80,7 @@ export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boo
 
 export interface Rows {
   locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; stopping: Stopping; queue: Waiter; claims: Has; recent: Recent;
-  versions: KeyVersion; jobs: Job; runs: JobRun; leaders: Election | ShardGroup;
+  versions: KeyVersion; jobs: Job; runs: JobRun; replicas: JobReplica; leaders: Election | ShardGroup;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };

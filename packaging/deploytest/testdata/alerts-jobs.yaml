@@ -57,6 +57,8 @@ tests:
       - {series: 'conch_node_info{job="conch", instance="n1", cluster="conch"}', values: 1x20}
       - {series: 'conch_job_skipped{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_job_crontab_rejected{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_job_without_replica{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_job_replicas_disagree{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_election_failing{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_election_failing{job="conch", instance="n2", name="old"}', values: 1x20}
       - {series: 'conch_job_running_seconds{job="conch", instance="n1", name="x"}', values: 0+60x20}
@@ -82,6 +84,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
             exp_annotations: {summary: "A replica cannot reload the crontab of x: see conch jobs ls --check."}
+      - {alertname: ConchJobWithoutReplica, eval_time: 6m, exp_alerts: []}
+      - alertname: ConchJobWithoutReplica
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "x has no live replica: see conch jobs ls --check."}
+      - {alertname: ConchJobReplicasDisagree, eval_time: 6m, exp_alerts: []}
+      - alertname: ConchJobReplicasDisagree
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "The replicas of x have different lines: see conch jobs ls --check."}
       - {alertname: ConchElectionFailing, eval_time: 6m, exp_alerts: []}
       - alertname: ConchElectionFailing
         eval_time: 7m

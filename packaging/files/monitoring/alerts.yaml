@@ -320,6 +320,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A replica cannot reload the crontab of {{ $labels.name }}: see conch jobs ls --check."
+      - alert: ConchJobWithoutReplica
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_without_replica * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_without_replica
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} has no live replica: see conch jobs ls --check."
+      - alert: ConchJobReplicasDisagree
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_replicas_disagree * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_replicas_disagree
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replicas of {{ $labels.name }} have different lines: see conch jobs ls --check."
       - alert: ConchJobPaused
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (

@@ -44,7 +44,7 @@ type jobStatus struct {
 func statusOf(j *report.Job, isSender bool) jobStatus {
 	state := j.State()
 	status := jobStatus{sentAlert: sentAlert{State: cmp.Or(state.State, stateRemoved), SentMillis: j.Now.UnixMilli()}, alert: state.Alert}
-	s, isJob := jobrecord.Summarize(j.Record)
+	s, isJob := j.Summarize()
 	if !isJob {
 		return status
 	}

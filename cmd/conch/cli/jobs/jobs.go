@@ -30,10 +30,13 @@ func SharedWithOnce() []*cobra.Command {
 
 func jobsStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status NAME", Short: "Show the recent runs and missed periods of a job",
+		Use: "status NAME", Short: "Show the recent runs, missed periods and live replicas of a job",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
 		Long: `For a job that alerts, the output ends with the next step. For a failed job, it also says how and where
-the run ended, and where to find its output.`,
+the run ended, and where to find its output.
+
+Replicas of conch cron that have the same line for the job show the same LINE HASH. To see the replicas,
+you need permission to read the keys under the job's path.`,
 		Example: "  conch jobs status backup\n  conch jobs status backup -o json | jq '.runs[-1].exit'",
 		Args:    app.NameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
@@ -45,6 +48,9 @@ the run ended, and where to find its output.`,
 				j := report.Job{Name: args[0]}
 				if len(found.KVs) > 0 {
 					j, err = loadJob(ctx, a, c, found.KVs[0], run.ClockOf(found))
+				}
+				if err == nil {
+					err = loadReplicas(ctx, c, &j)
 				}
 				if err != nil {
 					return err
@@ -66,8 +72,9 @@ lost their lock, and MISSED counts periods without a run. FAILED and MISSED cove
 
 --check is for monitoring. The check lists each job that has not succeeded since it failed or lost its
 lock, that is late, or that has missed or skipped a run. A paused job's missing runs do not count. The
-check also fails if a job's record is invalid, if conch cron cannot reload a crontab, or if PREFIX
-matches no job. A check that a job runs ignores that job's own earlier failure.`,
+check also fails if a job's record is invalid, if conch cron cannot reload a crontab, if a job's
+replicas are gone or disagree about its line, or if PREFIX matches no job. A check that a job runs
+ignores that job's own earlier failure.`,
 		Example: "  conch jobs ls\n  conch jobs ls --check >/dev/null || echo \"a job needs attention\"\n" +
 			"  conch jobs ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args: app.RangeArgs(0, "PREFIX"),

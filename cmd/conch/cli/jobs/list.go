@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// maxConcurrentRunChecks is how many unfinished runs a listing checks at once.
-const maxConcurrentRunChecks = 32
+// maxConcurrentChecks is how many unfinished runs, and lists of replicas, a listing checks at once.
+const maxConcurrentChecks = 32
 
 // jobPages reads the jobs whose names start with prefix, and calls visit with each job. A key that holds no valid record yields a job
 // with Invalid set.
@@ -45,30 +45,38 @@ func jobPages(ctx context.Context, a *app.App, c *sdk.Client, prefix string, vis
 	}
 }
 
-// loadJobs returns the jobs of one page. --timeout applies to each check of an unfinished run.
+// loadJobs returns the jobs of one page. --timeout applies to each check.
 func loadJobs(ctx context.Context, a *app.App, c *sdk.Client, page sdk.RangeResult) ([]report.Job, error) {
 	list := make([]report.Job, len(page.KVs))
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var checks sync.WaitGroup
-	slots := make(chan struct{}, maxConcurrentRunChecks)
-	for i, kv := range page.KVs {
-		r, err := once.Parse(kv.Value)
-		j := &list[i]
-		*j = newJob(a, kv, r, run.ClockOf(page))
-		j.Invalid = err
-		if !isUnfinished(j) || ctx.Err() != nil {
-			continue
+	slots := make(chan struct{}, maxConcurrentChecks)
+	startCheck := func(check func(context.Context) error) {
+		if ctx.Err() != nil {
+			return
 		}
 		slots <- struct{}{}
 		checks.Go(func() {
 			defer func() { <-slots }()
 			ctx, cancel := a.WithPageTimeout(ctx)
 			defer cancel()
-			if err := checkRunning(ctx, c, j, kv); err != nil {
+			if err := check(ctx); err != nil {
 				fail(err)
 			}
 		})
+	}
+	for i, kv := range page.KVs {
+		r, err := once.Parse(kv.Value)
+		j := &list[i]
+		*j = newJob(a, kv, r, run.ClockOf(page))
+		j.Invalid = err
+		if isUnfinished(j) {
+			startCheck(func(ctx context.Context) error { return checkRunning(ctx, c, j, kv) })
+		}
+	}
+	for _, jobs := range groupListedJobs(list) {
+		startCheck(func(ctx context.Context) error { return loadReplicas(ctx, c, jobs...) })
 	}
 	checks.Wait()
 	return list, context.Cause(ctx)
@@ -132,7 +140,8 @@ func explainLosses(ctx context.Context, c *sdk.Client, j *report.Job) {
 	if j.Running {
 		finished = finished[:len(finished)-1]
 	}
-	if !slices.ContainsFunc(finished, func(run once.Run) bool { return jobrecord.IsUnexplained(&run) }) {
+	needsHistory := func(run once.Run) bool { return jobrecord.IsUnexplained(&run) || jobrecord.IsStopUnexplained(&run) }
+	if !slices.ContainsFunc(finished, needsHistory) {
 		return
 	}
 	if history, err := c.LockHistory(ctx, j.Name, 0); err == nil {

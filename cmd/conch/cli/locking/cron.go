@@ -139,9 +139,11 @@ func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
 	defer stopListening()
 	a.Notify("scheduling %s of %s", report.Count(len(file.jobs), "job"), file.path)
 	connector := &cronConnector{app: a}
+	host := app.ProcessLabels(nil, false)["host"]
 	scheduler := crontab.Scheduler{
 		Load:       file.reload,
-		Host:       app.ProcessLabels(nil, false)["host"],
+		Host:       host,
+		Roster:     crontab.NewSessionRoster(crontab.RosterConfig{Host: host, Connect: connector.connect, Inform: a.Notify}),
 		Open:       connector.open,
 		Processes:  cronProcesses{pool, a},
 		MaxRunning: o.maxRunning,

@@ -1,0 +1,28 @@
+package crontab
+
+import (
+	"encoding/hex"
+	"fmt"
+
+	"golang.org/x/crypto/argon2"
+)
+
+// A line may contain a secret, and everybody who may read the job's keys sees its hash. The hash is therefore so short that one wrong guess
+// in 65,536 matches it, and so cannot confirm a guess of a longer secret. For the same reason, one edit in 65,536 goes unnoticed. Argon2id
+// with the job's name as its salt makes each guess take about a millisecond, for one job only.
+const (
+	lineHashBytes     = 2
+	lineHashMemoryKiB = 1024
+)
+
+// lineText returns what the replicas of a job must agree on. It leaves out the variables, which often differ between machines.
+func lineText(job *Job) string {
+	return fmt.Sprintf("%q %q %q %q %q", job.Expression, job.Schedule.Zone, job.Flags, job.Command, job.Input)
+}
+
+// hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.
+func hashLine(name, text string) string {
+	const passes, threads, keyBytes = 1, 1, 16
+	key := argon2.IDKey([]byte(text), []byte("conch cron line "+name), passes, lineHashMemoryKiB, threads, keyBytes)
+	return hex.EncodeToString(key[:lineHashBytes])
+}

@@ -1,0 +1,331 @@
+package crontab
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+const (
+	// listingTTL is how long a replica stays listed after a crash.
+	listingTTL = jobrecord.MaxRestartTime
+	// A publisher repeats a failed attempt listingRetryDelay after that attempt began. After a rejection by a role or a quota, it waits
+	// for rejectedListingRetryDelay, because the cluster counts and logs rejections.
+	listingRetryDelay         = 5 * time.Second
+	rejectedListingRetryDelay = time.Hour
+	// stopListingTimeout limits how long an outage delays the exit of a replica.
+	stopListingTimeout = time.Second
+)
+
+// The reasons for which a publisher stops.
+var (
+	errRetired = errors.New("no job has these connection settings any more")
+	errStopped = errors.New("the replica stops")
+)
+
+// listedLine is what a publisher knows about a job.
+type listedLine struct {
+	text      string // see lineText
+	hash      string // empty until it is computed
+	since     time.Time
+	allowsRun bool
+}
+
+// publisher is the goroutine that keeps a replica's keys for one group of jobs. It writes only if a line has changed or its session is new.
+type publisher struct {
+	roster *SessionRoster
+	id     string // ends the keys; two groups may have jobs under one path
+	ctx    context.Context
+	stop   context.CancelCauseFunc
+	files  chan []Job // holds only the latest jobs
+
+	job      *Job                  // any job of the group, for its connection settings
+	lines    map[string]listedLine // by the name of the job
+	session  *listingSession       // nil until the first keys are written
+	rejected map[string]time.Time  // when a role or a quota last rejected each key
+
+	mu     sync.Mutex
+	listed map[string]bool // by the name of the job; false if its key was rejected
+}
+
+// listingSession is a session with its connection and its keys.
+type listingSession struct {
+	Connection
+	*sdk.Session
+	// clockOffset is the cluster's clock minus this machine's. It is measured once, so that equal lines give equal values.
+	clockOffset time.Duration
+	values      map[string]string // by key, as last written
+}
+
+func newPublisher(r *SessionRoster) *publisher {
+	p := &publisher{roster: r, id: rand.Text(), files: make(chan []Job, 1), rejected: map[string]time.Time{}}
+	p.ctx, p.stop = context.WithCancelCause(context.Background())
+	return p
+}
+
+// setJobs replaces the publisher's jobs, and does not block. It must not be called concurrently.
+func (p *publisher) setJobs(jobs []Job) {
+	select {
+	case <-p.files:
+	default:
+	}
+	p.files <- jobs
+}
+
+// isListed reports whether the cluster has accepted the key of a job. isKnown is false until the cluster has responded.
+func (p *publisher) isListed(job string) (isListed, isKnown bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isListed, isKnown = p.listed[job]
+	return isListed, isKnown
+}
+
+// run keeps the keys up to date until the publisher is stopped.
+func (p *publisher) run() {
+	var retry <-chan time.Time
+	for {
+		var lost <-chan struct{}
+		if p.session != nil && retry == nil {
+			lost = p.session.Done()
+		}
+		select {
+		case jobs := <-p.files:
+			p.updateLines(jobs)
+		case <-lost:
+		case <-retry:
+		case <-p.ctx.Done():
+			p.withdraw()
+			return
+		}
+		retry = time.After(listingRetryDelay) // During an outage, an attempt is always waiting for the cluster to return.
+		err := p.publish()
+		if err == nil && p.session != nil && p.hashLines() { // Hashing a large file takes a second, for which the listing must not wait.
+			err = p.publish()
+		}
+		if err == nil { // An error is not logged, because the workers report an outage or a wrong credential.
+			retry = nil
+		}
+	}
+}
+
+// updateLines replaces the lines. An unchanged line keeps its hash and its time.
+func (p *publisher) updateLines(jobs []Job) {
+	old, now := p.lines, time.Now()
+	p.job, p.lines = &jobs[0], make(map[string]listedLine, len(jobs))
+	for _, job := range jobs {
+		line := old[job.Name]
+		if text := lineText(&job); text != line.text {
+			line = listedLine{text: text, since: now}
+		}
+		line.allowsRun = job.AllowRun
+		p.lines[job.Name] = line
+	}
+}
+
+// hashLines computes the missing hashes, and reports whether there were any.
+func (p *publisher) hashLines() (isChanged bool) {
+	for name, line := range p.lines {
+		if line.hash == "" && p.ctx.Err() == nil {
+			line.hash, isChanged = hashLine(name, line.text), true
+			p.lines[name] = line
+		}
+	}
+	return isChanged
+}
+
+// keyOf returns the key that lists a job.
+func (p *publisher) keyOf(job string) string { return jobrecord.ListingPrefix(job) + p.id }
+
+// publish writes the changed keys. If the session is missing or lost, publish moves all keys to a new session on a new connection, which
+// also picks up a rotated credential. The old connection is closed only afterwards, because that deletes the keys of its session.
+func (p *publisher) publish() error {
+	maps.DeleteFunc(p.rejected, func(_ string, at time.Time) bool { return time.Since(at) >= rejectedListingRetryDelay })
+	s, old := p.session, p.session
+	if s == nil || s.Err() != nil {
+		if !p.hasAcceptableKey() {
+			p.replaceSession(nil)
+			p.noteListed()
+			return nil
+		}
+		var err error
+		s, err = p.openSession()
+		if isRejection(err) {
+			p.reject(err, slices.Collect(maps.Keys(p.encodeListings(0, time.Time{})))...)
+			return p.publish()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err := p.writeKeys(p.ctx, s, time.Time{})
+	if s != old {
+		p.replaceSession(s)
+	}
+	if err == nil && len(s.values) == 0 { // A replica that is not listed needs no session.
+		p.replaceSession(nil)
+	}
+	p.noteListed()
+	return err
+}
+
+// hasAcceptableKey reports whether any job has a key that was not rejected recently.
+func (p *publisher) hasAcceptableKey() bool {
+	for name := range p.lines {
+		if p.rejected[p.keyOf(name)].IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *publisher) replaceSession(s *listingSession) {
+	if p.session != nil {
+		p.session.Connection.Close()
+	}
+	p.session = s
+}
+
+func (p *publisher) openSession() (*listingSession, error) {
+	conn, err := p.roster.cfg.Connect(p.job)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, conn.Timeout)
+	defer cancel()
+	s := &listingSession{Connection: conn, values: map[string]string{}}
+	s.Session, err = conn.Client.NewSession(ctx, sdk.WithTTL(listingTTL), sdk.WithSessionLockDelay(0),
+		sdk.WithLabels(map[string]string{"cmd": "conch cron"}))
+	var found sdk.RangeResult
+	if err == nil {
+		found, err = conn.Client.Range(ctx, sdk.One(once.Key(p.job.Name)), sdk.KeysOnly(), sdk.WithClock())
+	}
+	if err != nil && (s.Session == nil || !errors.Is(err, sdk.ErrPermissionDenied)) { // One denied job must not hide the other jobs.
+		conn.Close()
+		return nil, err
+	}
+	if !found.Clock.Now.IsZero() {
+		s.clockOffset = time.Until(found.Clock.Now)
+	}
+	return s, nil
+}
+
+// encodeListings returns the value of each key. stopped is zero while the replica runs.
+func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time) map[string]string {
+	onCluster := func(t time.Time) time.Time { return t.Add(clockOffset).UTC().Truncate(time.Millisecond) }
+	own := jobrecord.Listing{Host: jobrecord.TruncateText(p.roster.cfg.Host), PID: p.roster.pid, Started: onCluster(p.roster.started)}
+	if !stopped.IsZero() {
+		own.Stopped = onCluster(stopped)
+	}
+	jobs := map[string]map[string]jobrecord.ListedLine{} // by key
+	for name, line := range p.lines {
+		key := p.keyOf(name)
+		if jobs[key] == nil {
+			jobs[key] = map[string]jobrecord.ListedLine{}
+		}
+		_, base := jobrecord.SplitName(name)
+		jobs[key][base] = jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli(), AllowsRun: line.allowsRun}
+	}
+	values := make(map[string]string, len(jobs))
+	for key := range jobs {
+		own.Jobs = jobs[key]
+		value, _ := json.Marshal(own) // Strings, numbers and the present time always encode.
+		values[key] = string(value)
+	}
+	return values
+}
+
+// writeKeys makes a session's keys match the lines. Each key has its own request, because a role may allow only some of them. A rejected
+// key is deleted, so that it shows no outdated line.
+func (p *publisher) writeKeys(ctx context.Context, s *listingSession, stopped time.Time) error {
+	apply := func(op sdk.Op) error {
+		ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+		defer cancel()
+		_, err := s.Txn(ctx, sdk.Txn{Then: []sdk.Op{op}})
+		return err
+	}
+	values := p.encodeListings(s.clockOffset, stopped)
+	for key, value := range values {
+		if value == s.values[key] || !p.rejected[key].IsZero() {
+			continue
+		}
+		switch err := apply(sdk.PutOp(key, []byte(value), sdk.OwnedBy(s.ID()))); {
+		case isRejection(err):
+			p.reject(err, key)
+		case err != nil:
+			s.values[key] = unknownValue
+			return err
+		default:
+			s.values[key] = value
+		}
+	}
+	for key := range s.values {
+		if values[key] != "" && p.rejected[key].IsZero() {
+			continue
+		}
+		if err := apply(sdk.DeleteOp(sdk.One(key), false)); err != nil && !isRejection(err) {
+			return err
+		}
+		delete(s.values, key)
+	}
+	return nil
+}
+
+// unknownValue stands for the value of a key whose latest write has an unknown outcome.
+const unknownValue = "?"
+
+func isRejection(err error) bool {
+	return errors.Is(err, sdk.ErrPermissionDenied) || errors.Is(err, sdk.ErrLimitReached) || errors.Is(err, sdk.ErrNoSpace)
+}
+
+// reject notes that a role or a quota has rejected keys. It logs only the first of several rejections.
+func (p *publisher) reject(err error, keys ...string) {
+	if len(p.rejected) == 0 {
+		p.roster.cfg.Inform("this replica runs its jobs, but conch jobs status cannot list it: %s", report.SingleLine(err.Error()))
+	}
+	for _, key := range keys {
+		p.rejected[key] = time.Now()
+	}
+}
+
+// noteListed updates the result of isListed.
+func (p *publisher) noteListed() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old, hasNewJob := p.listed, false
+	p.listed = make(map[string]bool, len(p.lines))
+	for name := range p.lines {
+		switch key := p.keyOf(name); {
+		case !p.rejected[key].IsZero():
+			p.listed[name] = false
+		case p.session != nil && cmp.Or(p.session.values[key], unknownValue) != unknownValue:
+			p.listed[name], hasNewJob = true, hasNewJob || !old[name]
+		}
+	}
+	if hasNewJob {
+		p.roster.announceListed()
+	}
+}
+
+// withdraw marks the keys as stopped, and leaves them to expire with the session. After a failure, they expire as they do after a crash.
+func (p *publisher) withdraw() {
+	if p.session == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stopListingTimeout)
+	defer cancel()
+	_ = p.writeKeys(ctx, p.session, time.Now())
+	if context.Cause(p.ctx) == errRetired { // The jobs may have moved to another publisher, whose keys are not written yet.
+		time.AfterFunc(listingTTL, p.session.Connection.Close)
+	}
+}

@@ -1,0 +1,156 @@
+package jobrecord
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+)
+
+// This file defines how the replicas of conch cron are listed. A replica keeps one key of its session for each path that has some of its
+// jobs, because permissions and quotas follow paths. The keys are not under KeyPrefix, where every key counts as a job.
+//
+// A key vanishes with its replica, so the record has a note that the job has had a listed replica.
+
+const (
+	// MaxListings limits the keys that a reader examines under one ListingPrefix. With more keys, the replicas are unknown.
+	MaxListings = 1000
+	// maxListingBytes exceeds the listing of the largest crontab. A larger value is not decoded.
+	maxListingBytes = 1 << 20
+	// maxLineHashBytes limits the hash that a reader shows.
+	maxLineHashBytes = 16
+
+	// MaxRestartTime is how long a replica that was stopped still keeps its jobs from warning.
+	MaxRestartTime = 30 * time.Second
+	// maxDeployTime is how long replicas may have different lines for a job without a warning.
+	maxDeployTime = time.Hour
+)
+
+// SplitName splits a job's name after its last slash.
+func SplitName(job string) (path, base string) {
+	i := strings.LastIndexByte(job, '/') + 1
+	return job[:i], job[i:]
+}
+
+// ListingPrefix returns the start of the keys that list the replicas of a job. A random ID of each replica follows it.
+func ListingPrefix(job string) string {
+	path, _ := SplitName(job)
+	return path + "conch-replicas/"
+}
+
+// Listing is the value of a replica's key. Its times are on the cluster's clock.
+type Listing struct {
+	Host    string    `json:"host"`
+	PID     int       `json:"pid"`
+	Started time.Time `json:"started"`
+	// Stopped is when the replica was asked to stop, or zero. The key then remains until its session expires.
+	Stopped time.Time             `json:"stopped,omitzero"`
+	Jobs    map[string]ListedLine `json:"jobs"` // by the base of each job's name; see SplitName
+}
+
+// ListedLine describes a replica's line for one job.
+type ListedLine struct {
+	// Hash is equal for equal lines. It is empty until the replica has computed it.
+	Hash        string `json:"hash,omitempty"`
+	SinceMillis int64  `json:"since_ms"` // when the replica loaded this line, in Unix milliseconds
+	AllowsRun   bool   `json:"allow_run,omitempty"`
+}
+
+// ParseListing decodes the value of a key. It returns nil for a key that no replica has written. session is the key's owner, or 0.
+func ParseListing(value []byte, session uint64) *Listing {
+	var l Listing
+	if session == 0 || len(value) > maxListingBytes || json.Unmarshal(value, &l) != nil || l.Jobs == nil {
+		return nil
+	}
+	l.Host = clonePrefix(l.Host, maxTextBytes)
+	return &l
+}
+
+// Replica is a live replica of one job.
+type Replica struct {
+	Host    string    `json:"host"`
+	PID     int       `json:"pid"`
+	Started time.Time `json:"started"`
+	// LineHash is equal for replicas with the same line, and LineSince is when the replica loaded that line.
+	LineHash  string    `json:"line_hash"`
+	LineSince time.Time `json:"line_since"`
+	AllowsRun bool      `json:"allow_run"` // the replica takes requests to run the job
+}
+
+// Coverage is what the listings say about a job. The zero value causes no warning, and also stands for listings that cannot be read.
+type Coverage struct {
+	IsEmpty   bool // no replica is listed, and none has stopped within MaxRestartTime
+	Disagrees bool // two replicas have had different lines for longer than maxDeployTime
+}
+
+// FindReplicas returns the live replicas of a job in the order of their hosts. listings are all those under the job's ListingPrefix.
+func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Replica, c Coverage) {
+	_, base := SplitName(job)
+	isRestarting, settledHash := false, ""
+	for _, l := range listings {
+		line, hasJob := l.Jobs[base]
+		if !hasJob {
+			continue
+		}
+		if !l.Stopped.IsZero() {
+			isRestarting = isRestarting || now.Sub(l.Stopped).Abs() < MaxRestartTime
+			continue
+		}
+		since := time.UnixMilli(min(max(line.SinceMillis, 0), latestTime.UnixMilli())).UTC()
+		replicas = append(replicas, Replica{l.Host, l.PID, l.Started, clonePrefix(line.Hash, maxLineHashBytes), since, line.AllowsRun})
+		if line.Hash != "" && now.Sub(since) > maxDeployTime {
+			settledHash = cmp.Or(settledHash, line.Hash)
+			c.Disagrees = c.Disagrees || line.Hash != settledHash
+		}
+	}
+	c.IsEmpty = len(replicas) == 0 && !isRestarting
+	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.PID, b.PID)) })
+	return replicas, c
+}
+
+// WasListed reports whether the job has had a listed replica, and no other scheduler has run the job since.
+func WasListed(r *Record) bool { return !r.notes.Listed.IsZero() }
+
+// NoteListed records that a replica is listed for the job. It reports whether the record has changed.
+func NoteListed(r *Record, now time.Time) bool {
+	if WasListed(r) {
+		return false
+	}
+	r.notes.Listed = now.UTC().Truncate(time.Millisecond)
+	return true
+}
+
+// ClearListed is for a replica that may not write its listing. If the replica's host has made the last run since NoteListed, ClearListed
+// removes that note, so that the job does not warn for as long as only such replicas run it. It reports whether the record has changed.
+func ClearListed(r *Record, host string) bool {
+	last := r.Last()
+	if !WasListed(r) || last == nil || last.Host != TruncateText(host) || !last.Started.After(r.notes.Listed) {
+		return false
+	}
+	r.notes.Listed = time.Time{}
+	return true
+}
+
+// PutFromReplica is like [Record.Put] for a run of conch cron, and keeps the note of NoteListed.
+func PutFromReplica(r *Record, s Schedule, run Run) {
+	listed := r.notes.Listed
+	r.Put(s, run)
+	r.notes.Listed = listed
+}
+
+// LacksReplica reports whether the job has lost its last listed replica. A paused job needs no replica.
+func (s *Summary) LacksReplica(now time.Time) bool {
+	return s.Coverage.IsEmpty && WasListed(&s.Record) && !s.Paused(now)
+}
+
+// DescribeCoverage returns the part of [Summary.Problem] that concerns the job's replicas, or "".
+func (s *Summary) DescribeCoverage(now time.Time) string {
+	switch {
+	case s.LacksReplica(now):
+		return "has no live replica"
+	case s.Coverage.Disagrees:
+		return "has had different lines on its replicas for over an hour"
+	}
+	return ""
+}
