@@ -7,11 +7,9 @@ import (
 	"net"
 	"os"
 	"regexp"
-	"runtime"
 	"strings"
 
 	"github.com/conch-lock/conch/internal/secretfile"
-	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
@@ -41,14 +39,8 @@ func readCredential(path string) (string, error) {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
+	if err := secretfile.CheckPrivate(path); err != nil {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
-	}
-	worldPerm := info.Mode().Perm() & 0o007
-	if runtime.GOOS != "windows" && info.Mode().IsRegular() && worldPerm != 0 && (worldPerm != 0o004 || !isMountedSecret(path, f)) {
-		return "", fmt.Errorf("cannot read the credential: %s is readable or writable by all users: run %s",
-			path, shellcmd.Format("chmod 600 %s", path))
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxCredentialBytes+1))
 	if err != nil {

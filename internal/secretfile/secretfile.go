@@ -1,5 +1,5 @@
-// Package secretfile keeps a secret out of errors when a user has given the secret itself in place of the name of its file.
-// The Python, Node and Java clients apply the same rule.
+// Package secretfile rejects a secret's file that all users can read, and keeps a secret out of errors when a user has given the
+// secret itself in place of the name of its file. The Python, Node and Java clients apply the same rules.
 package secretfile
 
 import (

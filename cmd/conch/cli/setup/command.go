@@ -74,6 +74,9 @@ func (o *options) run(ctx context.Context, a *app.App, args []string) error {
 	if err := m.checkOwner(list.self.name); err != nil {
 		return err
 	}
+	if err := m.checkSecure(ctx, a); err != nil {
+		return err
+	}
 	secret, err := m.chooseSecret(ctx, a, o.mayCreateSecret)
 	if err != nil {
 		return err

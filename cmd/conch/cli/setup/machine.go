@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -94,6 +95,25 @@ func (m *machine) checkOwner(name string) error {
 			"Correct the order of the hosts, or write %[1]s=HOST; %[3]s", m.data.Node, name, startAnew)
 	}
 	return nil
+}
+
+// checkSecure refuses to set up a node that would run with --insecure, because such a node does not enable authentication. The setting
+// can remain from an earlier, open cluster.
+func (m *machine) checkSecure(ctx context.Context, a *app.App) error {
+	var remedy string
+	switch inFile, _ := strconv.ParseBool(m.settings["insecure"]); {
+	case m.data.WasMember:
+		return nil
+	case a.Global.Insecure:
+		remedy = "omit --insecure, and unset " + insecureVariable
+	case inFile:
+		remedy = "remove insecure from " + m.configFile
+	case m.owner != nil && isServiceInsecure(ctx):
+		remedy = "remove " + insecureVariable + " with systemctl edit conch"
+	default:
+		return nil
+	}
+	return app.UsageErrorf("the node would be open to the network without authentication, and nothing was changed: %s", remedy)
 }
 
 // clusterName returns the name that the node's certificate must contain.

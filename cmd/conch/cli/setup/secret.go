@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
@@ -72,6 +73,9 @@ func (m *machine) readSavedSecret() (clusterSecret, error) {
 	}
 	if err != nil {
 		return clusterSecret{}, fmt.Errorf("cannot read the cluster secret: %w", err)
+	}
+	if err := secretfile.CheckPrivate(m.secretFile); err != nil {
+		return clusterSecret{}, app.UsageErrorf("%v", err)
 	}
 	secret, err := certificates.ParseSecret(string(text))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,7 +19,8 @@ import (
 )
 
 const (
-	unit = "conch.service"
+	unit             = "conch.service"
+	insecureVariable = "CONCH_INSECURE"
 	// acceptTimeout is how long a cluster may take to accept the node. The cluster replaces a member only after that member has been
 	// unreachable for 10 seconds.
 	acceptTimeout = 60 * time.Second
@@ -181,6 +183,17 @@ func joinWithAnd(names []string) string {
 		return strings.Join(names, "")
 	}
 	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// isServiceInsecure reports whether the unit turns on CONCH_INSECURE, as it does for an open cluster.
+func isServiceInsecure(ctx context.Context) bool {
+	// If systemctl does not work, the start of the service reports that.
+	environment, _ := exec.CommandContext(ctx, "systemctl", "show", "--value", "--property", "Environment", unit).Output()
+	return slices.ContainsFunc(strings.Fields(string(environment)), func(entry string) bool {
+		name, value, _ := strings.Cut(entry, "=")
+		isOn, _ := strconv.ParseBool(value)
+		return name == insecureVariable && isOn
+	})
 }
 
 func systemctl(ctx context.Context, args ...string) error {

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package secretfile
+
+func isOnReadOnlyTmpfs(string) bool { return false }
