@@ -39,7 +39,7 @@ that URL, in the variable CONCH_URL. The URL is a secret, and is shown only once
 
 A name such as billing/app gets its role only for the locks, elections, jobs and keys under billing/. A
 name without a slash needs --role, and gets that role for all names. An identity that already has a role
-keeps it, and gets no other, unless you pass --role or --under.
+keeps it, and gets no other, unless you pass --role or --under. Every URL has all roles of its identity.
 
 Each call adds a token. To revoke one, use conch auth credential ls and conch auth credential revoke.`,
 		Example: "  sudo conch access billing/app\n  sudo conch access ann --role on-call\n  sudo conch access prometheus --role monitor -o json",
@@ -48,6 +48,9 @@ Each call adds a token. To revoke one, use conch auth credential ls and conch au
 			r.identity = args[0]
 			if err := rbac.CheckIdentity(r.identity); err != nil {
 				return app.UsageErrorf("%v", err)
+			}
+			if (r.role == "" && app.IsOnCommandLine(a.Cmd, "role")) || (r.under == "" && app.IsOnCommandLine(a.Cmd, "under")) {
+				return app.UsageErrorf("--role and --under must not be empty") // an unset shell variable must not widen the access
 			}
 			if err := checkLifetime(r.lifetime); err != nil {
 				return err
@@ -69,14 +72,18 @@ func (r *accessRequest) run(e *authEditor) error {
 	if err != nil {
 		return err
 	}
-	grant, err := r.newGrant(e)
+	grants, err := e.c.Grants(e.ctx)
+	if err != nil {
+		return err
+	}
+	grant, err := r.newGrant(e, grants)
 	if err != nil {
 		return err
 	}
 	token, id, change := sdk.NewCredential(r.identity, r.lifetime)
-	changes, summary := []sdk.RightsChange{change}, "keeps its roles"
+	changes := []sdk.RightsChange{change}
 	if grant != nil {
-		changes, summary = append(changes, sdk.Give(*grant)), strings.TrimSpace("has the role "+grant.Role+" "+grant.Names)
+		changes, grants = append(changes, sdk.Give(*grant)), append(grants, *grant)
 	}
 	if err := e.c.ChangeRights(e.ctx, changes...); err != nil {
 		return err
@@ -86,7 +93,7 @@ func (r *accessRequest) run(e *authEditor) error {
 	if p.JSON {
 		return p.WriteJSON(map[string]any{"url": url.Text(), "token": token, "id": id, "identity": r.identity})
 	}
-	e.a.Notify("%s %s; set CONCH_URL to this URL, which is shown only once", report.Escape(r.identity), report.Escape(summary))
+	e.a.Notify("%s; set CONCH_URL to this URL, which is shown only once", report.Escape(describeRoles(r.identity, grants)))
 	if url.Key == "" {
 		e.a.Notify("the URL has no cluster key, so clients also need CONCH_CACERT, unless their system trusts the CA of the nodes")
 	}
@@ -122,14 +129,11 @@ func (r *accessRequest) clusterURL(e *authEditor) (clusterurl.URL, error) {
 }
 
 // newGrant returns the grant that the identity gets, or nil if the identity only gets another token.
-func (r *accessRequest) newGrant(e *authEditor) (*sdk.RoleGrant, error) {
-	grant := &sdk.RoleGrant{Identity: r.identity, Role: cmp.Or(r.role, defaultAccessRole)}
-	if r.role == "" && r.under == "" {
-		grants, err := e.c.Grants(e.ctx)
-		if err != nil || slices.ContainsFunc(grants, func(g sdk.RoleGrant) bool { return g.Identity == r.identity }) {
-			return nil, err
-		}
+func (r *accessRequest) newGrant(e *authEditor, existing []sdk.RoleGrant) (*sdk.RoleGrant, error) {
+	if r.role == "" && r.under == "" && slices.ContainsFunc(existing, func(g sdk.RoleGrant) bool { return g.Identity == r.identity }) {
+		return nil, nil
 	}
+	grant := &sdk.RoleGrant{Identity: r.identity, Role: cmp.Or(r.role, defaultAccessRole)}
 	path := r.identity[:max(0, strings.LastIndexByte(r.identity, '/'))]
 	switch under := cmp.Or(r.under, path); {
 	case under != "":
@@ -144,6 +148,18 @@ func (r *accessRequest) newGrant(e *authEditor) (*sdk.RoleGrant, error) {
 		return nil, app.UsageErrorf("the role %s covers the whole cluster, so give it to a name without a slash, and omit --under", r.role)
 	}
 	return grant, nil
+}
+
+// describeRoles names all roles that the grants give to an identity, because the identity's new token has them all.
+func describeRoles(identity string, grants []sdk.RoleGrant) string {
+	var roles []string
+	for _, g := range grants {
+		if g.Identity == identity || (strings.HasSuffix(g.Identity, "/") && strings.HasPrefix(identity, g.Identity)) {
+			roles = append(roles, strings.TrimSpace("the role "+g.Role+" "+g.Names))
+		}
+	}
+	slices.Sort(roles)
+	return identity + " has " + strings.Join(slices.Compact(roles), " and ")
 }
 
 // monitorRole is the built-in role whose only rule takes no names, so a path would leave nothing of it.
