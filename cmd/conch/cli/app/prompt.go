@@ -5,18 +5,23 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"golang.org/x/term"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
 )
 
-// PromptWithoutEcho reads a line from the terminal with echo turned off. If ctx ends first, echo is restored.
+// PromptWithoutEcho reads a line from the terminal with echo turned off. If ctx ends first, or after Ctrl-C, echo is restored.
 func PromptWithoutEcho(ctx context.Context, in *os.File, out io.Writer, prompt string) (string, error) {
 	before, err := term.GetState(int(in.Fd()))
 	if err != nil {
 		return "", fmt.Errorf("cannot read from the terminal: %w", err)
 	}
+	defer delayFatalSignals()() // The signal ends the process once echo is restored.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
 	defer fmt.Fprintln(out)
 	fmt.Fprintf(out, "%s: ", report.Escape(prompt))
 	type line struct {
