@@ -113,6 +113,8 @@ func (a *App) PrintError(err error, path string) {
 		note = "; if the cluster runs elsewhere, set CONCH_URL, --endpoints or CONCH_ENDPOINTS"
 	case isRefusedEverywhere(err):
 		note = "; start the nodes, or correct --endpoints or CONCH_ENDPOINTS"
+	case errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, sdk.ErrPermissionDenied):
+		note = explainUnusedSocket(a)
 	}
 	if p.JSON {
 		f := p.FailureOf(err)

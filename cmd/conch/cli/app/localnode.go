@@ -3,6 +3,8 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -118,6 +120,25 @@ func LocalSocketDir(a *App) string {
 		return "" // the cell is on other nodes
 	}
 	return dir
+}
+
+// explainUnusedSocket returns a note for the error of a command that runs on a node without a credential, if the node's Unix socket
+// was not available to the command. Otherwise it returns "".
+func explainUnusedSocket(a *App) string {
+	if a.Cmd == nil || ScopeOf(a.Cmd) == ScopeServer || IsFlagSet(a.Cmd, "endpoints") || a.credentialFile() != "" {
+		return ""
+	}
+	dir := a.LocalNode(a.Cmd).DataDir
+	if dir == "" {
+		return ""
+	}
+	switch data, err := coordinator.DescribeDataDir(dir); {
+	case errors.Is(err, fs.ErrPermission):
+		return "; to administer the node on this machine, use sudo"
+	case data.WasMember && !slices.Contains(data.Cells, a.Global.Cell):
+		return "; to administer cell " + Quote(a.Global.Cell) + ", run the command on a node that hosts it (see conch cells ls)"
+	}
+	return ""
 }
 
 // ConnectToLocalSocket returns a client on the local node's Unix socket, or nil if the command cannot use the socket.
