@@ -10,11 +10,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
@@ -168,6 +172,100 @@ func TestOwnerOfNodeAdministersItsCellsWithoutCredential(t *testing.T) {
 	got := runConch(t.Context(), f.dir, []string{"CONCH_CONFIG=a/conch.toml"}, "lock", "x", "--", "true")
 	if got.code == 0 || !strings.Contains(got.errors, "conch access") {
 		t.Errorf("conch lock without a URL gives %v, want an error that names conch access", got)
+	}
+}
+
+func TestInitRefusesANodeThatWouldBeOpen(t *testing.T) {
+	t.Parallel()
+	f := newForegroundNodes(t)
+	f.checkRefused("unset CONCH_INSECURE", "init", "a", "n1", "", "--insecure", "127.0.0.2")
+	must(t, os.WriteFile(filepath.Join(f.dir, "conch.toml"), []byte("insecure = true\n"), 0o600))
+	f.checkRefused("remove insecure from", "init", ".", "n1", "", "127.0.0.2")
+}
+
+func TestNodeRefusesASecretThatAllUsersCanRead(t *testing.T) {
+	t.Parallel()
+	f := newForegroundNodes(t)
+	file := filepath.Join(f.dir, "secret")
+	must(t, os.WriteFile(file, []byte(certificates.NewSecret()), 0o600))
+	kill := f.start("join", ".", "n1", "", "127.0.0.2")
+	f.awaitHealthy(".", 1)
+	kill()
+	must(t, os.Chmod(file, 0o644))
+	f.checkRefused("chmod 600", "join", ".", "n1", "", "127.0.0.2")
+	got := runConch(timeoutContext(t, 10*time.Second), f.dir, nil, "serve", "--config", "conch.toml")
+	if got.code != 64 || !strings.Contains(got.errors, "chmod 600") {
+		t.Errorf("conch serve gives %v, want exit code 64 and the advice chmod 600", got)
+	}
+}
+
+func TestInterruptedPromptRestoresEcho(t *testing.T) {
+	t.Parallel()
+	_, terminal := openPseudoTerminal(t)
+	defer terminal.Close()
+	echoes := func() bool {
+		settings, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
+		must(t, err)
+		return settings.Lflag&unix.ECHO != 0
+	}
+	cmd := newForegroundNodes(t).command(timeoutContext(t, time.Minute), "join", "a", "n1", "", []string{"127.0.0.2"})
+	cmd.Stdin = terminal
+	must(t, cmd.Start())
+	waitFor(t, "the prompt to turn off echo", func() bool { return !echoes() })
+	must(t, cmd.Process.Signal(os.Interrupt))
+	if err := cmd.Wait(); err == nil {
+		t.Error("the interrupted command has succeeded, want a failure")
+	}
+	if !echoes() {
+		t.Error("the terminal has no echo after the interrupted command, want echo")
+	}
+}
+
+func TestAccessGivesNoMoreThanItSays(t *testing.T) {
+	t.Parallel()
+	f := newForegroundNodes(t)
+	f.start("init", "a", "n1", "", "127.0.0.2")
+	f.awaitHealthy("a", 1)
+	access := func(setting string, args ...string) commandResult {
+		return runConch(t.Context(), f.dir, []string{setting}, append([]string{"access", "--timeout=1m"}, args...)...)
+	}
+	const onNode = "CONCH_CONFIG=a/conch.toml"
+	got := access(onNode, "bob", "--role", "admin", "--under", "")
+	if got.code != 64 || !strings.Contains(got.errors, "must not be empty") {
+		t.Errorf("an empty --under gives %v, want exit code 64", got)
+	}
+	teamAdmin := "CONCH_URL=" + f.on("a", "access", "team/ann", "--role", "admin")
+	const want = "team/ann has the role admin under team and the role reader under team;"
+	for _, setting := range []string{onNode, teamAdmin} {
+		if got := access(setting, "team/ann", "--role", "reader"); !strings.Contains(got.errors, want) {
+			t.Errorf("a second role gives %v, want the message %q", got, want)
+		}
+	}
+}
+
+func TestErrorOnNodeSaysHowToAdministerIt(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for a timeout")
+	t.Parallel()
+	f, hosts, secret := newForegroundNodes(t), []string{"127.0.0.2", "127.0.0.3"}, certificates.NewSecret()
+	f.start("join", "a", "n1", secret, hosts...)
+	f.start("join", "b", "n2", secret, hosts...)
+	f.awaitHealthy("a", 2)
+	f.on("a", "cells", "create", "far", "--on", "n2", "--out", "far.token")
+	got := runConch(t.Context(), f.dir, []string{"CONCH_CONFIG=a/conch.toml"}, "--cell", "far", "access", "team/app")
+	if want := "on a node that hosts it"; !strings.Contains(got.errors, want) {
+		t.Errorf("conch access for a cell on another node gives %v, want the advice %q", got, want)
+	}
+
+	testenv.RequireRoot(t, "it runs a command as another user")
+	must(t, os.Chmod(filepath.Dir(f.dir), 0o755))
+	program, err := os.Open(binary) // Only root can enter the binary's directory.
+	must(t, err)
+	defer program.Close()
+	cmd := exec.CommandContext(t.Context(), "/proc/self/fd/3", "access", "team/app", "--timeout=1s")
+	cmd.Dir, cmd.Env, cmd.ExtraFiles = f.dir, []string{"CONCH_CONFIG=a/conch.toml"}, []*os.File{program}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 12345, Gid: 12345}}
+	if output, err := cmd.CombinedOutput(); !strings.Contains(string(output), "use sudo") {
+		t.Errorf("conch access as another user ends with %v and %q, want the advice to use sudo", err, output)
 	}
 }
 
