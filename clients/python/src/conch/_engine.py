@@ -29,7 +29,7 @@ from ._config import _Settings
 from ._credential_expiry import _CredentialExpiry
 from ._dispatcher import _MAX_IN_FLIGHT, _Dispatcher
 from ._errors import _client_closed, _forked
-from ._events import _Event, _ThreadSleeper, _WakeBatch
+from ._events import _Event, _ThreadSleeper
 from ._green import _unpatched
 from ._link import _Link
 from ._retry_log import _RetryLog
@@ -239,8 +239,7 @@ class _Engine:
             wakeup.reader.recv(4096)
         for link in links:
             if link.descriptor in ready and not link.is_closed:
-                with _WakeBatch():
-                    self.dispatcher.router.read(link)
+                self.dispatcher.router.read(link)
 
     def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
         if sys.platform == "win32":

@@ -15,14 +15,13 @@ import asyncio
 import functools
 import math
 import os
-from typing import Any, Callable, Coroutine, Dict, List, Optional, Sequence, TypeVar
+from typing import Any, Callable, Coroutine, Dict, Optional, Sequence, TypeVar
 
 from ._clock import _now
 from ._green import _green, _Sleeper, _unpatched
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
-_wakes = _unpatched("_thread", "_local")()  # has the batch of a thread that is inside one
 
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
@@ -44,35 +43,6 @@ def _call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object
             raise
 
 
-class _WakeBatch:
-    """Wakes the tasks of a with block at its end, with one call for each event loop. Such a call costs a switch of threads."""
-
-    def __init__(self) -> None:
-        self.futures: Dict[asyncio.AbstractEventLoop, List[asyncio.Future[None]]] = {}
-
-    def __enter__(self) -> None:
-        _wakes.batch = self
-
-    def __exit__(self, *exception: object) -> None:
-        _wakes.batch = None
-        for loop, futures in self.futures.items():
-            _call_in_loop(loop, functools.partial(_resolve, *futures))
-
-
-def _wake_task(woken: asyncio.Future[None]) -> None:
-    batch: Optional[_WakeBatch] = getattr(_wakes, "batch", None)
-    if batch:
-        batch.futures.setdefault(woken.get_loop(), []).append(woken)
-    else:
-        _call_in_loop(woken.get_loop(), functools.partial(_resolve, woken))
-
-
-def _resolve(*futures: asyncio.Future[None]) -> None:
-    for future in futures:
-        if not future.done():
-            future.set_result(None)
-
-
 class _Event:
     """A flag that is set once."""
 
@@ -82,9 +52,8 @@ class _Event:
 
     def set(self) -> None:
         self.is_set = True
-        if self.wakers:
-            for wake in list(self.wakers):
-                wake()
+        for wake in list(self.wakers):
+            wake()
 
     def wait(self, timeout: Optional[float] = None) -> bool:
         return _block((self,), timeout)
@@ -144,15 +113,14 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
         return True
     if blocking:
         return _block(events, timeout)
-    loop = asyncio.get_running_loop()
-    woken = loop.create_future()
-    wake = functools.partial(_wake_task, woken)
-    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, _resolve, woken)
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+    wake = functools.partial(_call_in_loop, loop, woken.set)
+    timer = None if timeout is None or timeout == math.inf else loop.call_later(timeout, woken.set)
     try:
         for event in events:
             event.wakers[wake] = None
         if not _any_set(events):
-            await woken
+            await woken.wait()
         return _any_set(events)
     finally:
         for event in events:
