@@ -66,14 +66,15 @@ func (r *runner) runConch(ctx context.Context, enter []string, args ...string) (
 	return cmd.CombinedOutput()
 }
 
-// runCommands starts conch lock and conch once as cron does: each in a new process, with default flags. Every call uses a new lock
+// runCommands starts conch lock and conch once as cron does: each in a new process, with a short timeout. Every call uses a new lock
 // name and shuffles the endpoints. runCommands returns the failed calls when ctx ends.
 func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 	rng := rand.New(rand.NewPCG(r.cfg.seed, 3))
 	for i := 0; ctx.Err() == nil; i++ {
 		args := []string{"lock", fmt.Sprint("cron/", i)}
 		if i%2 == 1 {
-			args = []string{"once", fmt.Sprint("cron/", i), "--every", "1d"}
+			// By default, conch once would wait for minutes, and so hide a slow failover.
+			args = []string{"once", fmt.Sprint("cron/", i), "--every", "1d", "--timeout", commandTimeout.String()}
 		}
 		endpoints := r.cluster.Endpoints()
 		rng.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })

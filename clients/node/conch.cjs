@@ -5140,8 +5140,22 @@ function scheduleFields(name, options) {
   return { ...periods, graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
 }
 
+const maxDefaultGraceMs = 600_000;
+
+/**
+ * Returns how long a call waits for an unavailable cluster: the grace time, or by default at most half a period.
+ * @param {{ cron?: string, everyMs?: number, graceMs?: number }} options
+ */
+function outageWaitMs({ cron, everyMs = maxEveryMs, graceMs }) {
+  if (graceMs) return Math.min(graceMs, everyMs);
+  if (cron && !/^\s*(@|\d+\s)/.test(cron)) return 30_000; // a schedule with several minutes may be due every minute
+  return Math.min(everyMs / 2, maxDefaultGraceMs);
+}
+
 // One call of a once-per-period job. The cluster plans its steps, with the request PlanRun.
 
+
+const outagePauseMs = 1000; // between two tries during an outage
 
 const onceOptionTypes = {
   cron: "string",
@@ -5172,6 +5186,7 @@ class JobCall {
   #retryLog;
   #fields; // of every PlanRun request
   #retries;
+  #giveUpAt; // when the wait for an unavailable cluster ends
   #lockOptions;
   #signal; // ends waits and retries
   #state = ""; // of the last plan that was carried out
@@ -5187,6 +5202,7 @@ class JobCall {
     this.#retryLog = core.newRetryLog("ATTEMPT_FAILED");
     this.#name = name;
     this.#fields = { name, host, user, ...scheduleFields(name, options) };
+    this.#giveUpAt = now() + outageWaitMs(options);
     this.#retries = Boolean(retry || attempts);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
     this.#lockOptions = { ttlMs, labels: withDefaultLabels(labels, { once: cron ? "cron" : `${everyMs / 1000}s` }), lockDelayMs, atMostMs };
@@ -5195,10 +5211,7 @@ class JobCall {
 
   /** @param {(lock: Claim, run: JobRun) => unknown} job @returns {Promise<JobResult<any>>} */
   async call(job) {
-    let lock = await this.#lock(0).catch((error) => {
-      if (!(error instanceof NotGranted)) throw error;
-      return undefined;
-    });
+    let lock = await this.#tryLock();
     for (;;) {
       let plan;
       try {
@@ -5217,6 +5230,20 @@ class JobCall {
       const waited = await this.#waitForLock(plan.waitMs ?? 0);
       if (!waited.lock) return this.#skipped(waited.skip);
       lock = waited.lock;
+    }
+  }
+
+  /** Returns the lock, or undefined if another client holds it. It waits through an outage. */
+  async #tryLock() {
+    for (;;) {
+      try {
+        return await this.#lock(0);
+      } catch (error) {
+        if (error instanceof NotGranted) return undefined;
+        if (!hasCode(error, ...retryableCodes) || now() + outagePauseMs >= this.#giveUpAt) throw error;
+        this.#retryLog.warn("job", this.#name, error, "waiting for the cluster");
+      }
+      await pause(outagePauseMs, this.#signal);
     }
   }
 

@@ -4948,6 +4948,7 @@ def _without_directory(name: str) -> str:
 
 _HOUR = 3_600_000  # milliseconds
 _MAX_EVERY = 366 * 24 * _HOUR
+_MAX_DEFAULT_GRACE = 600.0  # seconds
 _MAX_ATTEMPTS = 1 << 30  # as the cluster allows
 _WEEK = 7 * 24 * _HOUR  # an offset from UTC lasts at least this long
 _OFFSETS_RANGE = 106 * _WEEK  # before and after a call: two of the longest periods
@@ -4984,6 +4985,15 @@ def _plan_fields(
             raise _invalid(name, f"attempts must be a whole number between 1 and {_MAX_ATTEMPTS}, got {attempts!r}")
         fields["attempts"] = attempts
     return fields
+
+
+def _outage_wait(fields: Mapping[str, Any]) -> float:
+    """Return the seconds for which a call waits for an unavailable cluster: the grace time, or by default at most half a period."""
+    if "graceMs" in fields:
+        return float(min(fields["graceMs"], fields.get("everyMs", _MAX_EVERY)) / 1000)
+    if "cron" in fields:  # a schedule with several minutes may be due every minute
+        return _MAX_DEFAULT_GRACE if re.match(r"\s*(@|\d+\s)", fields["cron"]) else 30.0
+    return float(min(fields["everyMs"] / 2000, _MAX_DEFAULT_GRACE))
 
 
 def _period_fields(name: str, every: _Duration, at: str) -> Dict[str, Any]:
@@ -5058,6 +5068,7 @@ def _offset_fields(name: str, schedule: Mapping[str, Any], zone: Optional[tzinfo
 
 _Plan = Mapping[str, Any]  # a response to PlanRun
 _MAX_WRITE_ATTEMPTS = 10  # while operators keep changing a record
+_OUTAGE_PAUSE = 1.0  # seconds between two tries during an outage
 
 
 def _job_run(run: Mapping[str, Any]) -> JobRun:
@@ -5146,7 +5157,7 @@ class _JobCall:
             find = functools.partial(_machine_zone_fields, self._name, self._fields)
             _workers().bind_loop()
             self._fields.update(await _workers().files.submit(find).result(self._blocking))
-        result, wait = None, None
+        result, wait, give_up_at = None, None, _now() + _outage_wait(self._fields)
         while result is None:
             self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
             section, plan = _Section(self._claim, wait or 0, self._blocking), None
@@ -5162,6 +5173,12 @@ class _JobCall:
                     raise
             except _NothingToRun as e:
                 plan = e.args[0]
+            except ConchError as e:
+                if wait is not None or section.hold or not _is_transient(e) or _now() + _OUTAGE_PAUSE >= give_up_at:
+                    raise
+                self._retry_log.warn("job %r: %s; waiting for the cluster", self._name, e)
+                await _wait_for((self._engine.closed,), _OUTAGE_PAUSE, self._blocking)
+                continue
             if result is None:
                 plan = plan or await self._plan(None, {})
                 if plan["action"] == "WAIT":
@@ -5738,6 +5755,7 @@ class Client(_BaseClient[Claim]):
         zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
                   It is a tzinfo, or a name such as "Europe/Rome".
         grace:    the job is reported as late if no run has started this long after its due time.
+                  It also limits how long the call waits for an unavailable cluster, by default to at most 10 minutes.
         retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
         attempts: like retry, but with at most this many runs in a period, on all machines together.
 

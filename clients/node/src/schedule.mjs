@@ -92,3 +92,15 @@ export function scheduleFields(name, options) {
   const periods = cron ? { cron, tz: timeZone ?? defaultCronZone(name) } : periodFields(name, options);
   return { ...periods, graceMs: graceMs && Math.ceil(graceMs), attempts, retry };
 }
+
+const maxDefaultGraceMs = 600_000;
+
+/**
+ * Returns how long a call waits for an unavailable cluster: the grace time, or by default at most half a period.
+ * @param {{ cron?: string, everyMs?: number, graceMs?: number }} options
+ */
+export function outageWaitMs({ cron, everyMs = maxEveryMs, graceMs }) {
+  if (graceMs) return Math.min(graceMs, everyMs);
+  if (cron && !/^\s*(@|\d+\s)/.test(cron)) return 30_000; // a schedule with several minutes may be due every minute
+  return Math.min(everyMs / 2, maxDefaultGraceMs);
+}

@@ -186,6 +186,7 @@ public final class Conch implements AutoCloseable {
   /**
    * Runs the job on the current thread, unless it already ran in this period on any machine. The job shares its lock and history with
    * {@code conch once}. An exception of the job is recorded as exit code 1, and rethrown. A loss of the lock interrupts the job.
+   * If the cluster is unavailable, the call waits for up to the job's grace time, which by default is at most 10 minutes.
    *
    * @throws NotGrantedException if the previous period's run outlasts this period
    * @throws LockLostException if the job has lost its lock

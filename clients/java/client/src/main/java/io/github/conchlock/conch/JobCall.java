@@ -19,6 +19,9 @@ final class JobCall<E extends Exception> {
   private static final int MAX_RECORD_ATTEMPTS = 10;
   /** The time between two plans while the call is queued. */
   private static final long CHECK_INTERVAL_MILLIS = 1000;
+  /** The time between two tries during an outage. */
+  private static final long OUTAGE_PAUSE_MILLIS = 1000;
+  private static final long MAX_DEFAULT_GRACE_MILLIS = 600_000;
 
   /** Ends the wait for the lock, because the job was paused or another call has started the period's run. */
   private static final class NothingToRun extends RuntimeException {
@@ -56,11 +59,7 @@ final class JobCall<E extends Exception> {
 
   JobResult run() throws E, InterruptedException {
     try {
-      try {
-        hold(Acquirer.acquire(core, spec.withWait(0), Thread.currentThread()));
-      } catch (NotGrantedException e) {
-        core.workers.log(Level.DEBUG, "the job's lock is held: " + e.getMessage());
-      }
+      tryLock();
       PlanRunResponse plan = plan();
       while (plan.getAction() == PlanRunResponse.Action.RUN || plan.getAction() == PlanRunResponse.Action.WAIT) {
         plan = plan.getAction() == PlanRunResponse.Action.RUN ? runJob(plan) : waitForLock(plan);
@@ -74,6 +73,37 @@ final class JobCall<E extends Exception> {
     } finally {
       release();
     }
+  }
+
+  /** Acquires the lock unless another client holds it, and waits through an outage. */
+  private void tryLock() throws InterruptedException {
+    long giveUpAt = Clock.now() + outageWaitMillis();
+    while (true) {
+      try {
+        hold(Acquirer.acquire(core, spec.withWait(0), Thread.currentThread()));
+        return;
+      } catch (NotGrantedException e) {
+        core.workers.log(Level.DEBUG, "the job's lock is held: " + e.getMessage());
+        return;
+      } catch (ConchException e) {
+        if (!e.isRetryable() || Clock.now() + OUTAGE_PAUSE_MILLIS >= giveUpAt) {
+          throw e;
+        }
+        retryLog.warn("job " + spec.name() + ": waiting for the cluster", e);
+      }
+      core.sleep(OUTAGE_PAUSE_MILLIS);
+    }
+  }
+
+  /** Returns how long the call waits for an unavailable cluster: the grace time, or by default at most half a period. */
+  private long outageWaitMillis() {
+    PlanRunRequest fields = request.build();
+    long everyMillis = fields.getCron().isEmpty() ? fields.getEveryMs() : Long.MAX_VALUE;
+    if (fields.getGraceMs() > 0) {
+      return Math.min(fields.getGraceMs(), everyMillis);
+    }
+    boolean mayBeDueEveryMinute = !fields.getCron().isEmpty() && !fields.getCron().matches("\\s*(@|\\d+\\s).*");
+    return Math.min((mayBeDueEveryMinute ? 60_000 : everyMillis) / 2, MAX_DEFAULT_GRACE_MILLIS);
   }
 
   private void hold(Claim claim) {

@@ -35,6 +35,18 @@ class OnceTest extends ClusterFixture {
   }
 
   @Test
+  void callWaitsForTheClusterDuringTheGraceTime() throws Exception {
+    relay.refusing = true;
+    relay.cut();
+    assertCode("UNAVAILABLE", () -> conch.once(name, YEARLY, JobOptions.builder().grace(Duration.ofSeconds(1)).build(), NEVER_RUNS));
+    onMessage(message -> message.endsWith("waiting for the cluster"), record -> {
+      relay.refusing = false;
+      return false;
+    });
+    assertTrue(conch.once(name, YEARLY, (lease, run) -> lease.check()).ran());
+  }
+
+  @Test
   void secondCallIsSkipped() throws Exception {
     JobResult first = conch.once(name, YEARLY, (lease, run) -> assertEquals(1, run.begin().atZone(ZoneOffset.UTC).getDayOfYear()));
     assertTrue(first.ran());

@@ -1,0 +1,21 @@
+import assert from "node:assert";
+import { test } from "node:test";
+import { Client } from "../conch.mjs";
+import { startFakeNode } from "./fake-node.mjs";
+
+const schedule = { cron: "@daily", timeZone: "UTC", ttlMs: 600_000 };
+
+test("once waits for the cluster during the job's grace time", async (t) => {
+  const node = await startFakeNode(t, {
+    hello: (_, { socket }) => void socket.destroy(),
+    planRun: () => ({ action: "RUN", run: { attempt: 1 } }),
+  });
+  let warn;
+  const warned = new Promise((resolve) => (warn = resolve));
+  const client = new Client(node.endpoint, { logger: { info() {}, warn } });
+  const waiting = client.once("job", schedule, () => "done");
+  await assert.rejects(client.once("other", { ...schedule, graceMs: 1000 }, assert.fail), { code: "UNAVAILABLE" });
+  assert.match(await warned, /job "job": .*; waiting for the cluster/);
+  node.handlers.hello = node.defaults.hello;
+  assert.equal((await waiting).value, "done");
+});
