@@ -65,10 +65,15 @@ func TestJoinCreatesRepairsAndRestoresPackagedCluster(t *testing.T) {
 		n1.expectPart(t, "conch members ls", "10.0.0.4:7754")
 		n3.expect(t, withSavedURL+"conch lock app/moved -- echo locked", "locked")
 	})
+	t.Run("a node changes its address", func(t *testing.T) {
+		spare.run(t, "ip address delete 10.0.0.4/24 dev eth0; ip address add 10.0.0.9/24 dev eth0")
+		n1.await(t, "conch status | grep unreachable")
+		spare.expectPart(t, "conch join 10.0.0.1 10.0.0.2 10.0.0.9", allHealthy)
+		n1.expectPart(t, "conch members ls", "10.0.0.9:7754")
+		spare.run(t, "ip address add 10.0.0.4/24 dev eth0")
+	})
 	t.Run("a URL survives a restore", func(t *testing.T) {
-		for _, m := range []*machine{n1, n2, spare} {
-			m.run(t, "dpkg --purge conch; rm -r /var/lib/conch /etc/conch; dpkg -i /shared/conch.deb")
-		}
+		reinstall(t, n1, n2, spare)
 		n1.expectPart(t, "conch snapshot restore /shared/backup --name n1 --peer 10.0.0.1:7754", "conch join")
 		n1.expectPart(t, joinAfterMove+withSecret, "Not running: n2 and n3")
 		n2.expectPart(t, joinAfterMove+withSecret, "Not running: n3")
@@ -76,4 +81,20 @@ func TestJoinCreatesRepairsAndRestoresPackagedCluster(t *testing.T) {
 		n2.expectPart(t, "conch kv get color", "blue")
 		n3.expect(t, withSavedURL+"conch lock app/restored -- echo locked", "locked")
 	})
+	t.Run("a single node grows", func(t *testing.T) {
+		reinstall(t, n1, n2, spare)
+		n1.expectPart(t, "conch init 10.0.0.1; cp /etc/conch/secret /shared", "1 of 1 node healthy")
+		before := mainPID(t, n1, "conch")
+		n2.expectPart(t, joinAfterMove+withSecret, "2 of 2 nodes healthy")
+		spare.expectPart(t, joinAfterMove+withSecret, allHealthy)
+		n1.expect(t, joinAfterMove, allHealthy)
+		n1.expect(t, "systemctl show --value --property MainPID conch", before)
+	})
+}
+
+// reinstall leaves the machines with the package, and without settings, secret or data.
+func reinstall(t *testing.T, machines ...*machine) {
+	for _, m := range machines {
+		m.run(t, "dpkg --purge conch; rm -r /var/lib/conch /etc/conch; dpkg -i /shared/conch.deb")
+	}
 }

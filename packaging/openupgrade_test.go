@@ -73,6 +73,41 @@ func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 	})
 }
 
+// ownCertificateSettings is added to /etc/conch.toml.
+const ownCertificateSettings = `name = "n1"
+listen-client = "10.0.0.1:7654"
+cert = "/srv/certs/n1.pem"
+key = "/srv/certs/n1.key"
+cacert = "/srv/certs/nodes-ca.pem"
+`
+
+// TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication repeats the upgrade while the old process keeps running.
+func TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication(t *testing.T) {
+	tier.Require(t, tier.Full, "boots a container")
+	testenv.RequireRoot(t, "it boots a container")
+	m, work := bootMachines(t, 1)[0], t.TempDir()
+	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
+	copyTo(t, packBinary(t, work, testVersion), filepath.Join(m.shared, "new.deb"))
+	copyTo(t, packReleasedBinary(t), filepath.Join(m.shared, "old.deb"))
+	m.write(t, "/srv/settings", ownCertificateSettings)
+	m.run(t, `dpkg -i /shared/old.deb; cp /usr/bin/conch /srv/old-conch; cat /srv/settings >>/etc/conch.toml
+conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/certs; systemctl enable --now conch`)
+	m.await(t, "conch status --check")
+	m.run(t, "conch cells create billing --quota 64MiB")
+	before := mainPID(t, m, "conch")
+
+	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: default, billing.")
+	m.run(t, "/srv/old-conch auth enable --now --out /srv/default.token")
+	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: billing.")
+	m.expect(t, "systemctl show --value --property MainPID conch", before)
+
+	m.run(t, "/srv/old-conch --cell billing auth enable --now --out /srv/billing.token")
+	if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
+		t.Fatalf("with authentication in all cells, the upgrade printed\n%s\nwant a restart without a warning", out)
+	}
+	m.await(t, "conch status --check")
+}
+
 // startOpenCluster starts three nodes and a lock holder from the old package. The new package is in /shared/new.deb.
 func startOpenCluster(t *testing.T, oldPackage, newPackage string) (nodes []*machine, client *machine) {
 	machines := bootMachines(t, 4)
