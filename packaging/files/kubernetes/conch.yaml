@@ -149,7 +149,7 @@ spec:
             - name: CONCH_ADVERTISE_CLIENT
               value: $(CONCH_NAME).conch-nodes.$(NAMESPACE).svc:7654
             - name: CONCH_ALLOW_HOST
-              value: conch,conch.$(NAMESPACE),conch.*.svc,conch.*.svc.cluster.local
+              value: conch,conch.$(NAMESPACE),conch.*.svc,conch.*.svc.cluster.local,conch.$(NAMESPACE).svc,conch.$(NAMESPACE).svc.cluster.local
             - name: CONCH_HOSTS
               value: conch.$(NAMESPACE).svc
             - name: CONCH_ADVERTISE_PEER

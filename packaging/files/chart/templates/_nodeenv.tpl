@@ -15,8 +15,10 @@
 - {name: CONCH_LISTEN_METRICS, value: "0.0.0.0:7854"}
 {{- end }}
 - {name: CONCH_ADVERTISE_CLIENT, value: "$(CONCH_NAME).{{ $name }}-nodes.$(NAMESPACE).svc:7654"}
-# The names of the Service {{ $name }}, for GET and for the web UI.
-- {name: CONCH_ALLOW_HOST, value: "{{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.*.svc,{{ $name }}.*.svc.cluster.local"}
+{{- /* The names of the Service, for GET and for the web UI. A certificate from the secret cannot have a wildcard in the middle. */}}
+{{- $hosts := print $name "," $name ".$(NAMESPACE)," $name ".*.svc," $name ".*.svc.cluster.local" }}
+{{- if .Values.secretName }}{{ $hosts = print $hosts "," $name ".$(NAMESPACE).svc," $name ".$(NAMESPACE).svc.cluster.local" }}{{ end }}
+- {name: CONCH_ALLOW_HOST, value: {{ quote $hosts }}}
 - {name: CONCH_HOSTS, value: "{{ $name }}.$(NAMESPACE).svc"} # for conch access
 - {name: CONCH_ADVERTISE_PEER, value: "$(CONCH_NAME).{{ $domain }}:7754"}
 {{- $peers := list }}
