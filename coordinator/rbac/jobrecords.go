@@ -7,7 +7,11 @@ const Runs = "once/"
 // permission on a lock also covers the run record of the job with that name. The state machine uses Of instead, because an access control
 // change must have the same outcome on nodes of all versions.
 func (t *Table) EffectivePermissions(identity string) *Permissions {
-	rules := t.RulesOf(identity)
+	return EffectivePermissionsOf(t.RulesOf(identity))
+}
+
+// EffectivePermissionsOf is like [Table.EffectivePermissions] for an identity with the given rules.
+func EffectivePermissionsOf(rules []Rule) *Permissions {
 	for _, r := range rules[:len(rules):len(rules)] {
 		if r.Kind != Locks {
 			continue
@@ -24,4 +28,16 @@ func (t *Table) EffectivePermissions(identity string) *Permissions {
 		}
 	}
 	return newHeld(rules)
+}
+
+// ReadableJobs returns the names of the jobs whose records the permissions allow to read, as sorted ranges that do not overlap.
+func (h *Permissions) ReadableJobs() (jobs []Range) {
+	for _, x := range h.allowed[Keys] {
+		for _, keys := range x.ranges {
+			if records, ok := keys.intersect(Beginning(Runs)); ok && x.verb == Read {
+				jobs = append(jobs, jobNamesOf(records))
+			}
+		}
+	}
+	return jobs
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/sdk/once"
 	"github.com/conch-lock/conch/testkit/memcell"
 	"github.com/conch-lock/conch/testkit/programs"
@@ -127,4 +129,62 @@ func TestNotifyPassesOddJobNameAsOneLineOfText(t *testing.T) {
 	if !strings.HasPrefix(got.out, "job "+name+" has an invalid record") || !strings.HasSuffix(got.out, "|"+name+" invalid\n") {
 		t.Errorf("got %v, want the name %q in the message and in CONCH_JOB", got, name)
 	}
+}
+
+func TestNotifySendsOtherMessagesAlthoughSomeCannotBeSent(t *testing.T) {
+	programs.Require(t, "sh")
+	c := clitest.NewCell(t)
+	for i := range 25 { // More messages fail than one pass attempts.
+		c.Put(once.Key(fmt.Sprint("bad", i)), "no record", 0)
+	}
+	c.Put(once.Key("a"), "no record", 0)
+	c.Put(once.Key("z"), "no record", 0)
+	pass := func(script string) commandResult {
+		return executeWith(c, nil, "jobs", "notify", "--", "sh", "-c", script)
+	}
+	for i, want := range []string{"a\n", "z\n", ""} {
+		got := pass(`case $CONCH_JOB in bad*) exit 1;; esac; echo "$CONCH_JOB"`)
+		if got.code != 1 || got.out != want {
+			t.Errorf("pass %d: got %v, want exit code 1 and the messages %q", i+1, got, want)
+		}
+	}
+	if got := pass(`echo "$CONCH_JOB"`).out + pass(`echo "$CONCH_JOB"`).out; strings.Count(got, "bad") != 25 {
+		t.Errorf("once the command works, it gets %q, want each of the 25 unsent messages", got)
+	}
+	const unsent = "notified/default;0;unsent"
+	if keys := c.Ask(&api.RangeRequest{Key: []byte(unsent + "/"), RangeEnd: []byte(unsent + "0")}).GetRange().GetKvs(); len(keys) > 0 {
+		t.Errorf("the keys %v remain, want none", keys)
+	}
+}
+
+func TestNotifySendsJobsButEndsNoWarningWhileStatusIsIncomplete(t *testing.T) {
+	c := cellWithRuns(t, nightlyRun(1, 0), nightlyRun(0, 0))
+	c.Set(&api.StatusResponse{Looks: []*api.Look{{What: "held", Name: "first", Text: "first is held"}}})
+	expectMessages(t, "the first pass", notifyIn(t, c, 1, "chat"), "warning: first is held|(cluster) warning\n")
+
+	full := &api.StatusResponse{}
+	for i := range bounds.WarningsPerKind {
+		full.Looks = append(full.Looks, &api.Look{What: "held", Name: fmt.Sprint("lock", i)})
+	}
+	c.Set(full)
+	if got := notifyIn(t, c, 2, "chat").out + notifyIn(t, c, 3, "chat").out; strings.Contains(got, "no longer") {
+		t.Errorf("while other warnings displace the first, the messages are %q, want none about its end", got)
+	}
+
+	memcell.On(c, func(*api.StatusRequest) memcell.Fault {
+		return memcell.Answer(&api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "a defect"})
+	})
+	c.Put(once.Key("export"), "no record", 0)
+	if got := notifyIn(t, c, 4, "chat"); got.code == 0 || strings.Count(got.out, "\n") != 1 || !strings.HasPrefix(got.out, "job export") {
+		t.Errorf("without a status: got %v, want a failure after only the message about the job export", got)
+	}
+}
+
+func TestNotifyWithPrefixLeavesOutLocksOfOtherTeams(t *testing.T) {
+	programs.Require(t, "sh")
+	c := clitest.NewCell(t)
+	c.Set(&api.StatusResponse{Looks: []*api.Look{
+		{What: "held", Name: "a/lock", Text: "own"}, {What: "held", Name: "b/lock", Text: "other"}, {What: "node", Name: "n2", Text: "node"},
+	}})
+	expectMessages(t, "with a prefix", executeWith(c, nil, "jobs", "notify", "a/", "--", "cat"), "warning: own\nwarning: node\n")
 }

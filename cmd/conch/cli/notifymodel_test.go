@@ -21,14 +21,36 @@ import (
 // and the output of conch jobs notify, so it also runs against other versions.
 
 func (f *jobFacts) isLate(now time.Time) bool {
-	return !f.isPaused() && (f.wasLateAtPause || now.After(f.awaited.Add(f.grace)))
+	return !f.isPaused() && (f.wasLateAtPause || (f.grace > 0 && now.After(f.awaited.Add(f.grace))))
+}
+
+// hasMissed reports whether a job without a grace time has had no run for a whole period.
+func (f *jobFacts) hasMissed(now time.Time) bool {
+	return !f.isPaused() && f.grace == 0 && now.After(f.awaited.Add(f.period()))
+}
+
+// replicaProblems returns a pattern for each problem that no run repairs.
+func (f *jobFacts) replicaProblems(now time.Time) (problems []string) {
+	if f.isInvalid {
+		return nil
+	}
+	if now.Before(f.rejectedUntil) {
+		problems = append(problems, "cannot reload")
+	}
+	if f.wasListed && f.replicas == 0 && !f.isPaused() {
+		problems = append(problems, "has no live replica")
+	}
+	if f.wasListed && f.replicas == 2 && now.Sub(f.replicasSince) > time.Hour {
+		problems = append(problems, "different lines")
+	}
+	return problems
 }
 
 // expectsRetry reports whether the last run has failed, and the next attempt is not overdue.
 func (f *jobFacts) expectsRetry(now time.Time) bool {
 	last := f.last
 	return last.result != "" && last.number < last.limit &&
-		now.Before(last.period.Add(historyPeriod)) && now.Sub(last.ended) < historyRetryDelay+time.Minute
+		now.Before(last.period.Add(f.period())) && now.Sub(last.ended) < historyRetryDelay+time.Minute
 }
 
 func (f *jobFacts) isRetrying(now time.Time) bool {
@@ -39,16 +61,20 @@ func (f *jobFacts) isRetrying(now time.Time) bool {
 // state returns the job's state and, if the state alerts, a pattern for the message.
 func (f *jobFacts) state(now time.Time) (state, alert string) {
 	switch {
+	case f.isInvalid:
+		return "invalid", "has an invalid record"
 	case !f.exists:
 		return "removed", ""
 	case f.finished.result != "" && !f.isPaused() && !f.isRetrying(now):
 		return "failed", f.finished.result
-	case f.isLate(now) && f.isRunning():
+	case (f.isLate(now) || f.hasMissed(now)) && f.isRunning():
 		return "overrun", "its last run has not ended"
 	case f.isLate(now):
 		return "late", "is late|has missed"
-	case now.Before(f.rejectedUntil):
-		return "warning", "cannot reload"
+	case f.hasMissed(now):
+		return "missed", "has missed"
+	case f.replicaProblems(now) != nil:
+		return "warning", f.replicaProblems(now)[0]
 	case f.isPaused() && now.Sub(f.pausedSince) >= 7*24*time.Hour:
 		return "warning", "has been paused since"
 	case f.isPaused():
@@ -61,11 +87,12 @@ func (f *jobFacts) state(now time.Time) (state, alert string) {
 
 // belief is what the person on call has last read about an alerting job.
 type belief struct {
-	state        string // empty if the job is believed to have no alert
-	told         time.Time
-	failure      attemptFacts
-	lastSuccess  time.Time // as of the latest pass that saw the alert
-	knowsCrontab bool
+	state       string // empty if the job is believed to have no alert
+	told        time.Time
+	failure     attemptFacts
+	lastSuccess time.Time // as of the latest pass that saw the alert
+	problems    []string  // the known replicaProblems
+	isSevere    bool      // only for a warning of conch status
 }
 
 // expectation is the row of the table that applies to a job, and its message. text is empty if the row causes no message.
@@ -77,23 +104,24 @@ type expectation struct {
 // expect applies the table of messages.
 func (b belief) expect(f *jobFacts, now time.Time) expectation {
 	state, alert := f.state(now)
-	isRejected, hasSucceeded := now.Before(f.rejectedUntil), f.lastSuccess.After(b.lastSuccess)
-	told, kept := belief{state, now, f.finished, f.lastSuccess, isRejected}, b
-	kept.knowsCrontab = isRejected
+	problems, hasSucceeded := f.replicaProblems(now), f.lastSuccess.After(b.lastSuccess)
+	newProblem := strings.Join(slices.DeleteFunc(slices.Clone(problems), func(p string) bool { return slices.Contains(b.problems, p) }), ".*")
+	told, kept := belief{state: state, told: now, failure: f.finished, lastSuccess: f.lastSuccess, problems: problems}, b
+	kept.problems = problems
 	isUndecided := !f.isPaused() && (f.isRetrying(now) || (f.isRunning() && !hasSucceeded))
-	if b.state == "warning" { // A run does not decide about a crontab.
-		isUndecided = isUndecided && state != "warning" && !b.knowsCrontab
+	if b.state == "warning" { // A run does not decide about a crontab or the replicas.
+		isUndecided = isUndecided && state != "warning" && b.problems == nil
 	}
 	isUndecided = isUndecided && (alert == "" || state == "warning")
 	switch {
 	case b.state == "" && alert == "":
 		return expectation{row: "no alert, also during retries and runs"}
-	case b.state == "" && isRejected, isRejected && !b.knowsCrontab && !isUndecided:
-		return expectation{"a crontab cannot be reloaded", state, "cannot reload", told}
+	case newProblem != "" && (b.state == "" || !isUndecided):
+		return expectation{"a new problem: " + newProblem, state, newProblem, told}
 	case b.state == "":
 		return expectation{"an alert begins", state, alert, told}
-	case isUndecided && isRejected && !b.knowsCrontab:
-		return expectation{"a crontab cannot be reloaded", state, "cannot reload", kept}
+	case newProblem != "":
+		return expectation{"a new problem: " + newProblem, state, newProblem, kept}
 	case isUndecided:
 		return expectation{row: "a run starts, or a retry is expected", then: kept}
 	case state == "removed", state == "paused":
@@ -115,6 +143,24 @@ func (b belief) expect(f *jobFacts, now time.Time) expectation {
 	return expectation{row: "the same period or cause fails again, or nothing changes", then: kept}
 }
 
+// expectWarning applies the table of messages to a warning of conch status.
+func (b belief) expectWarning(w *statusWarning, now time.Time) expectation {
+	told := belief{state: "warning", told: now, isSevere: w.level == 2}
+	switch {
+	case b.state == "" && w.level == 0:
+		return expectation{row: "no warning"}
+	case w.level == 0:
+		return expectation{"a warning of conch status ends", "ok", "^conch status no longer warns: ", belief{}}
+	case b.state == "":
+		return expectation{"conch status has a new warning", "warning", "^warning: ", told}
+	case told.isSevere && !b.isSevere:
+		return expectation{"a quota runs out", "warning", "^warning: .*IS EXHAUSTED", told}
+	case now.Sub(b.told) >= 24*time.Hour:
+		return expectation{"a warning of conch status lasts for a day", "warning", "^warning: ", told}
+	}
+	return expectation{row: "a warning of conch status lasts, also with another text", then: b}
+}
+
 // notifyModel is one history of some jobs, and of the job notify that reports them.
 type notifyModel struct {
 	t       *testing.T
@@ -122,6 +168,7 @@ type notifyModel struct {
 	now     time.Time
 	jobs    []*historyJob
 	sender  *historyJob
+	status  historyStatus
 	beliefs map[string]map[string]belief // by channel and job
 	rows    map[string]int               // how often each row of the table has applied
 }
@@ -137,9 +184,14 @@ func (m *notifyModel) expectations(channel string, now time.Time) (all map[strin
 	all = map[string]expectation{}
 	for name, f := range facts {
 		all[name] = m.beliefs[channel][name].expect(f, now)
-		if _, alert := f.state(now); alert != "" {
+		state, alert := f.state(now)
+		if alert != "" {
 			alerting++
 		}
+		m.rows["the state "+state]++
+	}
+	for _, w := range m.status {
+		all[w.name] = m.beliefs[channel][w.name].expectWarning(w, now)
 	}
 	return all, alerting
 }
@@ -159,13 +211,17 @@ func (m *notifyModel) checkPass(channel string, token int) {
 	lines := slices.Collect(strings.Lines(out.String()))
 	for _, line := range lines {
 		name := strings.Fields(line)[1]
+		subject := name
+		if !strings.HasPrefix(line, "job ") {
+			name, subject = m.status.nameIn(line), "(cluster)"
+		}
 		e := expected[name]
 		m.t.Logf("%s gets: %s", channel, line)
 		if e.text == "" || !regexp.MustCompile(e.text).MatchString(line) {
 			m.t.Fatalf("row %q: the %s got %q, want %q", e.row, channel, line, e.text)
 		}
-		if subject := "|" + name + " " + e.state + "\n"; !strings.HasSuffix(line, subject) {
-			m.t.Errorf("the variables are wrong: the %s got %q, want it to end with %q", channel, line, subject)
+		if end := "|" + subject + " " + e.state + "\n"; !strings.HasSuffix(line, end) {
+			m.t.Errorf("the variables are wrong: the %s got %q, want it to end with %q", channel, line, end)
 		}
 		e.text = ""
 		expected[name] = e
@@ -197,6 +253,9 @@ func (m *notifyModel) run(seed int) {
 	exits := []int{0, 0, 0, 3, 3, 3, 28, -1}
 	newJob := func(name string) *historyJob {
 		facts := jobFacts{grace: 25 * time.Minute}
+		if name == "job1" { // This job misses periods instead of being late.
+			facts.grace = 0
+		}
 		return &historyJob{jobFacts: facts, t: m.t, cell: m.cell, rand: random, clock: &m.now, name: name, attempts: 3, exits: exits}
 	}
 	jobs, steps, channels := 3, 100, []string{"chat"}
@@ -211,6 +270,7 @@ func (m *notifyModel) run(seed int) {
 	for i := range jobs {
 		m.jobs = append(m.jobs, newJob(fmt.Sprint("job", i)))
 	}
+	m.status = newHistoryStatus()
 	m.sender = newJob("notify")
 	m.sender.start(m.now, false)
 	for step := range steps {
@@ -222,6 +282,7 @@ func (m *notifyModel) run(seed int) {
 		for _, j := range m.jobs {
 			j.change(m.now)
 		}
+		m.status.change(random, m.cell)
 		if random.IntN(40) == 0 {
 			m.sender.rejectCrontab(m.now)
 		}
@@ -235,8 +296,8 @@ func (m *notifyModel) run(seed int) {
 	}
 }
 
-// TestNotifyMatchesDocumentedTableInRandomHistories checks the messages about failures, retries, late and overrunning runs, pauses, manual
-// runs and edits. A seed fixes the whole history.
+// TestNotifyMatchesDocumentedTableInRandomHistories checks the messages about failures, retries, late and overrunning runs, missed periods,
+// invalid records, pauses, manual runs, edits, replicas and the warnings of conch status. A seed fixes the whole history.
 func TestNotifyMatchesDocumentedTableInRandomHistories(t *testing.T) {
 	programs.Require(t, "sh")
 	seeds := 4
@@ -261,4 +322,12 @@ func TestNotifyMatchesDocumentedTableInRandomHistories(t *testing.T) {
 		})
 	}
 	t.Logf("the rows have applied this often: %v", rows)
+	for _, row := range []string{
+		"the state missed", "the state invalid", "a new problem: has no live replica", "a new problem: different lines",
+		"conch status has a new warning", "a quota runs out", "a warning of conch status lasts for a day", "a warning of conch status ends",
+	} {
+		if rows[row] == 0 {
+			t.Errorf("no history has reached %q, want each listed case to occur", row)
+		}
+	}
 }

@@ -29,7 +29,9 @@ func TestNotifyRecipeSendsEachChangeOnce(t *testing.T) {
 		switch {
 		case request.URL.Path == "/ping/jobs":
 			pings.Add(1)
-		case isChatDown.Load() || json.NewDecoder(request.Body).Decode(&body) != nil:
+		case isChatDown.Load(): // A redirect to a login page is no delivery.
+			http.Redirect(w, request, "/login", http.StatusFound)
+		case json.NewDecoder(request.Body).Decode(&body) != nil:
 			w.WriteHeader(http.StatusBadGateway)
 		default:
 			messages <- body.Text
@@ -62,14 +64,15 @@ func TestNotifyRecipeSendsEachChangeOnce(t *testing.T) {
 	pass("after a failure", "job backup failed with exit code 3 (host ")
 	pass("while the job stays failed")
 
-	const odd = `a "b" $(c) \d`
+	const odd = `a "b" $(c) \d <!here> & @all [e](https://example.com)`
+	const escaped = `a "b" $(c) \d &lt;!here&gt; &amp; @` + "\u200ball [e]\u200b(https://\u200bexample.com)"
 	run("conch once '"+odd+"' --cron @yearly -- false", 1)
 	isChatDown.Store(true)
 	pass("while the chat is down")
 	isChatDown.Store(false)
-	pass("after a second failure", "job "+odd+" failed")
+	pass("after a second failure", "job "+escaped+" failed")
 	run("conch once run backup -- true && conch jobs pause '"+odd+"'", 0)
-	pass("after a repair and a pause", "job "+odd+" was paused", "job backup has recovered")
+	pass("after a repair and a pause", "job "+escaped+" was paused", "job backup has recovered")
 
 	declareLastDueTime(t, dialCluster(t, r.cluster), "invoices", anHourAgo(), "UTC")
 	pass("while a job is late", "job invoices is late")
@@ -134,4 +137,31 @@ pass >sent
 test ! -s sent`), 0)
 		})
 	}
+}
+
+func TestNotifyWithoutPrefixCoversWhatItsIdentityMaySee(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	r := newRecipe(t, startCluster(t))
+	r.wantExit(r.startShell(`set -ex
+export CONCH_INSECURE=true
+conch auth enable --out admin.token
+export CONCH_CREDENTIAL_FILE=admin.token
+for job in shop/export billing/dunning other/backup; do conch once $job --cron @yearly -- false || true; done
+conch auth grant add client shop/cron --under shop
+conch auth grant add reader shop/cron --under billing
+conch auth credential create shop/cron --out cron.token
+conch auth quota set shop/ --keys 100
+export CONCH_CREDENTIAL_FILE=cron.token
+for i in $(seq 90); do echo "put shop/key$i 1"; done | conch kv txn
+conch once shop/notify --cron @yearly -- conch jobs notify -- cat >sent
+grep 'job shop/export failed' sent
+grep 'job billing/dunning failed' sent
+grep 'warning: the quota of shop/ is nearly exhausted' sent
+test $(wc -l <sent) = 3
+conch kv del --prefix shop/key
+conch once run shop/notify -- conch jobs notify -- cat >sent
+grep 'conch status no longer warns: the quota of shop/' sent
+test $(wc -l <sent) = 1`), 0)
 }

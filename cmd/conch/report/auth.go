@@ -176,6 +176,12 @@ func (p *Printer) Quotas(list []sdk.Quota) error {
 
 // QuotaWarning returns a warning about the limits of a quota that are at least 90% used, or "" if there are none.
 func QuotaWarning(q sdk.Quota) string {
+	text, _ := describeQuotaUsage(q)
+	return text
+}
+
+// describeQuotaUsage returns the QuotaWarning, and whether a limit has been reached.
+func describeQuotaUsage(q sdk.Quota) (text string, isExhausted bool) {
 	var full, nearly []string
 	add := func(what string, used, limit uint64, text func(uint64) string) {
 		switch line := text(used) + " of " + text(limit) + " " + what; {
@@ -197,10 +203,10 @@ func QuotaWarning(q sdk.Quota) string {
 		state = "is nearly exhausted"
 	}
 	if len(full)+len(nearly) == 0 {
-		return ""
+		return "", false
 	}
 	return fmt.Sprintf("the quota of %s %s: %s: free some resources, or raise it with conch auth quota set",
-		Escape(q.Identity), state, strings.Join(append(full, nearly...), ", "))
+		Escape(q.Identity), state, strings.Join(append(full, nearly...), ", ")), len(full) > 0
 }
 
 // Issuers prints the trusted JWT issuers.

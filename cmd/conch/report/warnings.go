@@ -37,18 +37,8 @@ func (p *Printer) Warnings(s sdk.Status) (list []string) {
 		add("quorum lost, no leader: start %s; the responding node may only be cut off, so check that no other node has a leader; "+
 			"if none has, and their data is permanently lost, see conch members recover --help --long", Escape(strings.Join(away, ", ")))
 	}
-	for _, l := range s.Looks {
-		add("%s", p.describeWarning(s, l))
-	}
-	for _, q := range s.Quotas {
-		if text := QuotaWarning(q); text != "" {
-			add("%s", text)
-		}
-	}
-	for _, c := range s.Expiring {
-		if c.Expires != nil {
-			add("%s", p.describeTokenExpiry(c))
-		}
+	for _, w := range append(p.describeLooks(s, s.Looks), p.describeAccessWarnings(s)...) {
+		list = append(list, w.Text)
 	}
 	return append(list, describeFullLists(s)...)
 }

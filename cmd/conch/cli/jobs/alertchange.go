@@ -8,7 +8,8 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// This file decides which changes of a job cause a message of conch jobs notify. It implements the table in docs/jobs.md, and has no I/O.
+// This file decides which changes of a job, or of a warning of conch status, cause a message of conch jobs notify. It implements the
+// table in docs/jobs.md, and has no I/O.
 
 // reminderInterval is the time after which a lasting alert is sent again. It is just under a day, so that a pass that is scheduled once a
 // day finds the reminder due although it starts a little earlier.
@@ -17,7 +18,7 @@ const reminderInterval = 24*time.Hour - time.Minute
 // stateRemoved is the state in a message about a job that no longer exists.
 const stateRemoved = "removed"
 
-// sentAlert is what a command has been told about a job. The zero value means that the job has no alert.
+// sentAlert is what a command has been told about a job or a warning. The zero value means that there is no alert.
 type sentAlert struct {
 	State string `json:"-"` // has a key of its own; see alertKeys
 	// SentMillis is the time of the latest message on the cluster's clock. It is 0 if version 1.5 has recorded only the State.
@@ -26,9 +27,27 @@ type sentAlert struct {
 	PeriodMillis int64  `json:"period_ms,omitempty"`
 	Cause        string `json:"cause,omitempty"`
 	// SuccessMillis is the end of the job's latest success when the job was last seen to alert, or 0. Any other success is a recovery.
-	SuccessMillis      int64 `json:"success_ms,omitempty"`
-	HasRejectedCrontab bool  `json:"rejected,omitempty"`
+	SuccessMillis int64 `json:"success_ms,omitempty"`
+	replicaProblems
+	// Text and IsSevere are those of a [report.Warning]. They are zero for a job.
+	Text     string `json:"text,omitempty"`
+	IsSevere bool   `json:"severe,omitempty"`
 }
+
+// replicaProblems are the problems of a job that no run repairs. Each causes a message, even if the job already alerts.
+type replicaProblems struct {
+	HasRejectedCrontab bool `json:"rejected,omitempty"`
+	LacksReplica       bool `json:"no_replica,omitempty"`
+	ReplicasDisagree   bool `json:"disagree,omitempty"`
+}
+
+// exceeds reports whether p has a problem that known lacks.
+func (p replicaProblems) exceeds(known replicaProblems) bool {
+	return (p.HasRejectedCrontab && !known.HasRejectedCrontab) || (p.LacksReplica && !known.LacksReplica) ||
+		(p.ReplicasDisagree && !known.ReplicasDisagree)
+}
+
+func (p replicaProblems) hasAny() bool { return p != replicaProblems{} }
 
 // jobStatus is what a pass has found out about a job.
 type jobStatus struct {
@@ -39,8 +58,8 @@ type jobStatus struct {
 	isRunning, isRetrying, isPaused bool
 }
 
-// statusOf returns the status of a job. The job that sends the messages reports only its crontab: a heartbeat monitor notices its other
-// problems, which are over once it can send.
+// statusOf returns the status of a job. For the job that sends the messages, only the problems of its crontab count. Its failures and
+// missed runs are left to a heartbeat monitor, because the job could report them only when it works again.
 func statusOf(j *report.Job, isSender bool) jobStatus {
 	state := j.State()
 	status := jobStatus{sentAlert: sentAlert{State: cmp.Or(state.State, stateRemoved), SentMillis: j.Now.UnixMilli()}, alert: state.Alert}
@@ -48,11 +67,11 @@ func statusOf(j *report.Job, isSender bool) jobStatus {
 	if !isJob {
 		return status
 	}
-	status.HasRejectedCrontab = s.HasRejectedCrontab(j.Now)
+	status.replicaProblems = replicaProblems{s.HasRejectedCrontab(j.Now), s.LacksReplica(j.Now) && !isSender, s.Coverage.Disagrees}
 	if isSender {
-		status.State, status.alert = jobrecord.StateOK.String(), s.DescribeRejectedCrontab(j.Now)
-		if status.HasRejectedCrontab {
-			status.State = jobrecord.StateWarning.String()
+		status.State, status.alert = jobrecord.StateOK.String(), ""
+		if status.hasAny() {
+			status.State, status.alert = jobrecord.StateWarning.String(), cmp.Or(s.DescribeRejectedCrontab(j.Now), s.DescribeCoverage(j.Now))
 		}
 		return status
 	}
@@ -68,13 +87,38 @@ func statusOf(j *report.Job, isSender bool) jobStatus {
 
 func (s *sentAlert) is(state jobrecord.State) bool { return s.State == state.String() }
 
-// alertChange is what a pass does about one job.
+// alertChange is what a pass does about one job or warning.
 type alertChange struct {
-	name       string
-	text       string // of the message; empty if only the record changes
-	state      string // for the command's environment
-	isReminder bool
-	record     sentAlert // to be stored after the message
+	name            string // of the job, or the ID of the warning
+	isStatusWarning bool
+	text            string // of the message; empty if only the record changes
+	state           string // for the command's environment
+	isReminder      bool
+	isRecorded      bool      // an earlier message has a record
+	record          sentAlert // to be stored after the message
+}
+
+// key tells the changes of a pass apart.
+func (c *alertChange) key() string {
+	if c.isStatusWarning {
+		return "warning/" + c.name
+	}
+	return "job/" + c.name
+}
+
+// compareWarning is like compareAlert for a warning of conch status. w is nil if the warning has ended.
+func compareWarning(sent sentAlert, w *report.Warning, now time.Time) alertChange {
+	status := jobStatus{sentAlert: sentAlert{State: jobrecord.StateOK.String(), SentMillis: now.UnixMilli()}}
+	if w != nil {
+		status.State, status.alert = jobrecord.StateWarning.String(), "warning: "+w.Text
+		status.Text, status.IsSevere = jobrecord.TruncateText(w.Text), w.IsSevere
+	}
+	change := compareAlert(sent, status)
+	if w == nil && change.text != "" {
+		change.text = "conch status no longer warns: " + sent.Text
+	}
+	change.isStatusWarning = true
+	return change
 }
 
 // compareAlert returns what to tell and to record about a job, given what was sent before.
@@ -82,13 +126,13 @@ func compareAlert(sent sentAlert, now jobStatus) alertChange {
 	if sent.State != "" && sent.SentMillis == 0 {
 		sent = completeAlert(sent.State, now)
 	}
-	isNewRejection := now.HasRejectedCrontab && !sent.HasRejectedCrontab
+	hasNewReplicaProblem := now.exceeds(sent.replicaProblems)
 	switch {
 	case sent.State == "" && now.alert == "":
 		return alertChange{}
 	case sent.State != "" && awaitsResult(sent, now):
-		sent.HasRejectedCrontab = now.HasRejectedCrontab
-		if isNewRejection {
+		sent.replicaProblems = now.replicaProblems
+		if hasNewReplicaProblem {
 			return alertChange{text: now.alert, state: now.State, record: sent}
 		}
 		return alertChange{record: sent}
@@ -96,12 +140,12 @@ func compareAlert(sent sentAlert, now jobStatus) alertChange {
 		return describeEnd(sent, now)
 	}
 	isNewCause := now.is(jobrecord.StateFailed) && now.PeriodMillis != sent.PeriodMillis && now.Cause != sent.Cause
-	isNew := now.State != sent.State || isNewCause || isNewRejection
+	isNew := now.State != sent.State || isNewCause || hasNewReplicaProblem || (now.IsSevere && !sent.IsSevere)
 	// The difference is negative after the cluster's clock was set back.
 	if isNew || (time.Duration(now.SentMillis-sent.SentMillis)*time.Millisecond).Abs() >= reminderInterval {
 		return alertChange{text: now.alert, state: now.State, isReminder: !isNew, record: now.sentAlert}
 	}
-	sent.SuccessMillis, sent.HasRejectedCrontab = now.SuccessMillis, now.HasRejectedCrontab
+	sent.SuccessMillis, sent.replicaProblems = now.SuccessMillis, now.replicaProblems
 	return alertChange{record: sent}
 }
 
@@ -120,7 +164,7 @@ func awaitsResult(sent sentAlert, now jobStatus) bool {
 	switch {
 	case now.isPaused, now.alert != "" && !now.is(jobrecord.StateWarning):
 		return false
-	case sent.is(jobrecord.StateWarning) && (sent.HasRejectedCrontab || now.alert != ""): // No run has ended this warning.
+	case sent.is(jobrecord.StateWarning) && (sent.hasAny() || now.alert != ""): // No run has ended this warning.
 		return false
 	}
 	return now.isRetrying || (now.isRunning && !hasSucceededSince(sent, now))

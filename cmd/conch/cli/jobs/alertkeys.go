@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -20,6 +22,8 @@ import (
 //	;commands          a JSON list with the commandSlot of each slot
 //	/NAME, ;N/NAME     the state in the latest message of slot 0, or of slot N, about the job NAME
 //	;N;details/NAME    the rest of that sentAlert, as JSON
+//	;N;warnings/ID     the sentAlert of a warning of conch status, as JSON
+//	;N;unsent/KEY      the sentAlert of a message for which the command was started, and has not succeeded
 //
 // Version 1.5 reads and writes only the states of slot 0. It would repeat an alert whose key had another value, and report any other key
 // among them as a removed job. SENDER is escaped, and so has neither a slash nor a semicolon.
@@ -63,20 +67,21 @@ func chooseSlot(slots []commandSlot, own commandSlot) (int, error) {
 	return 0, errTooManyCommands
 }
 
-// alertKeys is the access to the keys of one command.
+// alertKeys reads and writes the keys that record which messages one command has got.
 type alertKeys struct {
-	client *sdk.Client
-	sender string // the start of all keys
-	slot   int
+	client  *sdk.Client
+	timeout time.Duration // of each write
+	sender  string        // the start of all keys
+	slot    int
 	// isRepeat is set if the same run has already started a pass with the same command line.
 	isRepeat bool
 	// writeErr is the first failure of a write. It keeps no message from being sent, but ends the writes, which would each take a timeout.
 	writeErr error
-	// optionalErr is the latest rejection of the commands or the details by a role or a quota.
+	// optionalErr is the latest rejection of a key other than a state by a role or a quota.
 	optionalErr error
 }
 
-// tolerateRejection returns the error of a request for the commands or the details, unless a role or a quota has rejected the request.
+// tolerateRejection returns the error of a request for a key other than a state, unless a role or a quota has rejected the request.
 func (k *alertKeys) tolerateRejection(err error) error {
 	if !isRejection(err) {
 		return err
@@ -133,7 +138,12 @@ func (k *alertKeys) statePrefix() string {
 	return fmt.Sprintf("%s;%d/", k.sender, k.slot)
 }
 
-func (k *alertKeys) detailsPrefix() string { return fmt.Sprintf("%s;%d;details/", k.sender, k.slot) }
+// optionalPrefix starts the keys of the slot that a pass can do without.
+func (k *alertKeys) optionalPrefix() string { return fmt.Sprintf("%s;%d;", k.sender, k.slot) }
+
+func (k *alertKeys) detailsPrefix() string  { return k.optionalPrefix() + "details/" }
+func (k *alertKeys) warningsPrefix() string { return k.optionalPrefix() + "warnings/" }
+func (k *alertKeys) unsentPrefix() string   { return k.optionalPrefix() + "unsent/" }
 
 // read returns the sent alerts by the names of their jobs. Details count only if they were written together with their state, because
 // version 1.5 may have changed the state since. Details without a state yield an alert without a State, so that they get deleted.
@@ -155,6 +165,58 @@ func (k *alertKeys) read(ctx context.Context) (map[string]sentAlert, error) {
 	return sent, k.tolerateRejection(err)
 }
 
+// readWarnings returns the sent warnings of conch status by their IDs.
+func (k *alertKeys) readWarnings(ctx context.Context) (map[string]sentAlert, error) {
+	sent := map[string]sentAlert{}
+	err := k.readEach(ctx, k.warningsPrefix(), func(id string, kv sdk.KeyValue) {
+		alert := sentAlert{State: jobrecord.StateWarning.String()}
+		if json.Unmarshal(kv.Value, &alert) != nil {
+			alert = sentAlert{}
+		}
+		sent[id] = alert
+	})
+	return sent, k.tolerateRejection(err)
+}
+
+// readUnsent returns the revision of the latest attempt to send each message that has not been sent, by the message's [alertChange.key].
+func (k *alertKeys) readUnsent(ctx context.Context) (map[string]uint64, error) {
+	attempts := map[string]uint64{}
+	err := k.readEach(ctx, k.unsentPrefix(), func(key string, kv sdk.KeyValue) { attempts[key] = kv.ModRevision })
+	return attempts, k.tolerateRejection(err)
+}
+
+// markUnsent records an attempt to send a message. It returns false if a role or a quota has rejected the key. The key holds the message's
+// record, so its acceptance also shows that the record of a warning will fit.
+func (k *alertKeys) markUnsent(ctx context.Context, m alertChange) (isAllowed bool) {
+	return k.writeOptional(ctx, sdk.PutOp(k.unsentPrefix()+m.key(), m.record.encode()))
+}
+
+func (s *sentAlert) encode() []byte {
+	value, _ := json.Marshal(s) // Strings and numbers always encode.
+	return value
+}
+
+func (k *alertKeys) clearUnsent(ctx context.Context, key string) {
+	k.writeOptional(ctx, sdk.DeleteOp(sdk.One(k.unsentPrefix()+key), false))
+}
+
+// writeOptional changes a key that a pass can do without. It returns false if a role or a quota has rejected the change.
+func (k *alertKeys) writeOptional(ctx context.Context, op sdk.Op) (isAllowed bool) {
+	if k.writeErr != nil {
+		return true
+	}
+	err := k.apply(ctx, op)
+	k.writeErr = k.tolerateRejection(err)
+	return !isRejection(err)
+}
+
+func (k *alertKeys) apply(ctx context.Context, ops ...sdk.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, k.timeout)
+	defer cancel()
+	_, err := k.client.Txn(ctx, sdk.Txn{Then: ops})
+	return err
+}
+
 func (k *alertKeys) readEach(ctx context.Context, prefix string, visit func(name string, kv sdk.KeyValue)) error {
 	for page, err := range pagetimer.EachPage(ctx, k.client.RangePages(ctx, sdk.Prefix(prefix))) {
 		if err != nil {
@@ -167,31 +229,36 @@ func (k *alertKeys) readEach(ctx context.Context, prefix string, visit func(name
 	return nil
 }
 
-// write stores a job's alert, or deletes it if it has no State. A failure is in writeErr. After a rejection, write stores the state
-// alone, if necessary in place of all details, because every pass would repeat an alert without a stored state.
-func (k *alertKeys) write(ctx context.Context, name string, alert sentAlert) {
-	if k.writeErr != nil {
-		return
+// write stores the record of a change, or deletes that record if it has no State. A failure is in writeErr.
+func (k *alertKeys) write(ctx context.Context, change alertChange) {
+	switch key := k.warningsPrefix() + change.name; {
+	case k.writeErr != nil:
+	case !change.isStatusWarning:
+		k.writeErr = k.writeJobAlert(ctx, change.name, change.record)
+	case change.record.State == "":
+		k.writeOptional(ctx, sdk.DeleteOp(sdk.One(key), false))
+	default:
+		k.writeOptional(ctx, sdk.PutOp(key, change.record.encode()))
 	}
+}
+
+// writeJobAlert implements write for a job. After a rejection, it stores the state alone, if necessary in place of all optional keys,
+// because every pass would repeat an alert without a stored state.
+func (k *alertKeys) writeJobAlert(ctx context.Context, name string, alert sentAlert) error {
 	stateKey, detailsKey := k.statePrefix()+name, k.detailsPrefix()+name
 	ops := []sdk.Op{sdk.DeleteOp(sdk.One(stateKey), false), sdk.DeleteOp(sdk.One(detailsKey), false)}
 	if alert.State != "" {
-		details, _ := json.Marshal(alert) // Strings and numbers always encode.
-		ops = []sdk.Op{sdk.PutOp(stateKey, []byte(alert.State)), sdk.PutOp(detailsKey, details)}
+		ops = []sdk.Op{sdk.PutOp(stateKey, []byte(alert.State)), sdk.PutOp(detailsKey, alert.encode())}
 	}
-	apply := func(ops ...sdk.Op) error {
-		_, err := k.client.Txn(ctx, sdk.Txn{Then: ops})
-		return err
-	}
-	err := apply(ops...)
+	err := k.apply(ctx, ops...)
 	if isRejection(err) {
 		k.optionalErr = err
-		err = apply(ops[0])
+		err = k.apply(ctx, ops[0])
 	}
 	if errors.Is(err, sdk.ErrLimitReached) { // A quota does not count the deletions of the same transaction.
-		if apply(sdk.DeleteOp(sdk.Prefix(k.detailsPrefix()), false)) == nil {
-			err = apply(ops[0])
+		if k.apply(ctx, sdk.DeleteOp(sdk.Prefix(k.optionalPrefix()), false)) == nil {
+			err = k.apply(ctx, ops[0])
 		}
 	}
-	k.writeErr = err
+	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -82,7 +83,7 @@ ignores that job's own earlier failure.`,
 			var problems []string
 			prefix, found := strings.Join(args, ""), false
 			err := a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
+				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, rbac.Beginning(prefix), func(j report.Job) {
 					found = found || jobrecord.IsJob(&j.Record) || j.Invalid != nil
 					if problem := j.Problem(); check && problem != "" {
 						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)

@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/pagetimer"
@@ -22,11 +23,11 @@ import (
 // maxConcurrentChecks is how many unfinished runs, and lists of replicas, a listing checks at once.
 const maxConcurrentChecks = 32
 
-// jobPages reads the jobs whose names start with prefix, and calls visit with each job. A key that holds no valid record yields a job
-// with Invalid set.
-func jobPages(ctx context.Context, a *app.App, c *sdk.Client, prefix string, visit func(report.Job)) iter.Seq2[[]report.Job, error] {
+// jobPages reads the jobs with the given names, and calls visit with each job. A key that holds no valid record yields a job with
+// Invalid set.
+func jobPages(ctx context.Context, a *app.App, c *sdk.Client, names rbac.Range, visit func(report.Job)) iter.Seq2[[]report.Job, error] {
 	return func(yield func([]report.Job, error) bool) {
-		for page, err := range pagetimer.EachPage(ctx, c.RangePages(ctx, sdk.Prefix(once.Key(prefix)), sdk.WithClock())) {
+		for page, err := range pagetimer.EachPage(ctx, c.RangePages(ctx, recordKeys(names), sdk.WithClock())) {
 			var list []report.Job
 			if err == nil {
 				list, err = loadJobs(ctx, a, c, page)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
 	"os/exec"
 	"slices"
 	"strings"
@@ -29,19 +28,25 @@ const (
 
 func jobsNotify() *cobra.Command {
 	return &cobra.Command{
-		Use: "notify [PREFIX] -- CMD [ARG…]", Short: "Send a message for each job that fails, is late or recovers",
+		Use: "notify [PREFIX] -- CMD [ARG…]", Short: "Send a message when a job fails, is late or recovers, and for cluster warnings",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `Makes one pass over the jobs, and runs CMD once for each job whose alert has begun, changed or ended. A
-lasting alert is repeated once a day. CMD reads the message from standard input. The message is one line
-with the job's name and the cause. CONCH_JOB has the name, and CONCH_JOB_STATE has the job's state, or
-"removed". Any client can choose a job's name, so put these variables in double quotes.
+		Long: `Runs CMD once for each job whose alert has begun, changed or ended, and likewise for each warning of conch
+status that your identity may see. A lasting alert is repeated once a day. CMD reads the message, which
+is one line, from standard input. CONCH_JOB has the job's name, or "(cluster)" for a warning.
+CONCH_JOB_STATE has the job's state, "removed", or for a warning "warning" and then "ok". Any client can
+choose a job's name, so put these variables in double quotes.
+
+PREFIX selects jobs, locks and elections by name. Without PREFIX, the command covers all jobs that your
+identity may read.
 
 A pass sends at most 20 messages. The last message counts the others, which are left to the next pass.
-If CMD fails, this command fails too, and the next pass repeats the message.
+If CMD fails, the pass continues with the other messages, and then fails. The next pass repeats the
+message after all others.
 
 Run this command as a job, so that only one machine sends. A job may run it several times with different
 command lines, and each CMD gets all messages. Outside a job, only the first CMD gets a message. The
-command needs permission to read and write the keys under PREFIXnotified/, which record what was sent.`,
+command needs permission to read and write the keys under PREFIXnotified/, which record what was sent.
+Without PREFIX, an identity that is limited to a path keeps these keys under that path.`,
 		Example: `  conch jobs notify -- sh -c 'mail -s "Conch job $CONCH_JOB: $CONCH_JOB_STATE" ops@example.com'
   conch jobs notify team-a/ -- ./send-to-chat`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -60,17 +65,17 @@ command needs permission to read and write the keys under PREFIXnotified/, which
 				return run.WithStartExitCode(err)
 			}
 			return a.WithClient(ctx, func(untilTimeout context.Context, c *sdk.Client) error {
-				n.keys = alertKeys{client: c, sender: n.prefix + "notified/" + url.PathEscape(cmp.Or(n.sender, "default"))}
-				if err := n.keys.takeSlot(untilTimeout, n.ownSlot()); err != nil {
+				if err := n.prepare(untilTimeout, c); err != nil {
 					return err
 				}
-				if err := n.findChanges(ctx, c); err != nil {
+				if err := n.findJobChanges(ctx, c); err != nil {
 					return err
 				}
+				statusErr := n.findWarningChanges(ctx, c)    // A failure must not hold back the messages about jobs.
 				if n.keys.isRepeat && len(n.messages) == 0 { // With messages, this is a retry of a pass that has failed.
-					return errSameCommand
+					return cmp.Or(statusErr, errSameCommand)
 				}
-				return n.applyChanges(ctx)
+				return cmp.Or(n.applyChanges(ctx), statusErr)
 			})
 		}),
 	}
@@ -79,16 +84,22 @@ command needs permission to read and write the keys under PREFIXnotified/, which
 // notifier makes one pass of conch jobs notify.
 type notifier struct {
 	a       *app.App
-	prefix  string   // of the jobs
+	prefix  string   // the argument PREFIX
 	sender  string   // the job that runs this command; may be empty
 	command []string // sends one message
 	path    string   // of the command's binary
-	keys    alertKeys
 
-	// findChanges sets the remaining fields.
+	// prepare sets these fields.
+	scope  alertScope
+	keys   alertKeys
+	unsent map[string]uint64 // see alertKeys.readUnsent
+
+	// findJobChanges and findWarningChanges set these fields.
 	messages     []alertChange
 	silent       []alertChange // the changes without a message
 	alertingJobs int
+
+	hasSent bool
 }
 
 // ownSlot identifies the command, and the run of the job that makes this pass. Under conch lock or conch elect, a loop may make many
@@ -101,8 +112,25 @@ func (n *notifier) ownSlot() commandSlot {
 	return own
 }
 
-// findChanges compares the jobs with the alerts that were sent.
-func (n *notifier) findChanges(ctx context.Context, c *sdk.Client) error {
+// prepare finds the jobs and the keys of the pass.
+func (n *notifier) prepare(ctx context.Context, c *sdk.Client) (err error) {
+	n.scope = scopeOfPrefix(n.prefix)
+	if n.prefix == "" {
+		n.scope, err = findScope(ctx, c, n.sender)
+		if err != nil {
+			return err
+		}
+	}
+	n.keys = alertKeys{client: c, timeout: n.a.Global.Timeout, sender: n.scope.senderKey(n.sender)}
+	if err := n.keys.takeSlot(ctx, n.ownSlot()); err != nil {
+		return err
+	}
+	n.unsent, err = n.keys.readUnsent(ctx)
+	return err
+}
+
+// findJobChanges compares the jobs with the alerts that were sent.
+func (n *notifier) findJobChanges(ctx context.Context, c *sdk.Client) error {
 	ctx, cancel := n.a.WithPageTimeout(ctx)
 	defer cancel()
 	sent, err := n.keys.read(ctx)
@@ -116,69 +144,124 @@ func (n *notifier) findChanges(ctx context.Context, c *sdk.Client) error {
 		delete(sent, name)
 		change := compareAlert(before, status)
 		change.name = name
-		if change.text != "" {
-			n.messages = append(n.messages, change)
-		} else if hasKeys && (change.record != before || before.State == "") {
-			n.silent = append(n.silent, change)
-		}
+		n.addChange(change, before, hasKeys)
 		if status.alert != "" {
 			n.alertingJobs++
 		}
 	}
-	for _, err := range jobPages(ctx, n.a, c, n.prefix, visit) {
-		if err != nil {
-			return err
+	for _, names := range n.scope.jobs {
+		for _, err := range jobPages(ctx, n.a, c, names, visit) {
+			if err != nil {
+				return err
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sent)) {
-		visit(report.Job{Name: name})
+		if n.scope.hasJob(name) { // A job that the identity may no longer read has not been removed.
+			visit(report.Job{Name: name})
+		}
 	}
 	return nil
 }
 
-// applyChanges records each message after sending it, so a crash may repeat a message, but loses none. If the cluster rejects the
-// records, the other messages are still sent.
-func (n *notifier) applyChanges(ctx context.Context) error {
-	var news, reminders []alertChange
-	for _, m := range n.messages {
-		if m.isReminder {
-			reminders = append(reminders, m)
-		} else {
-			news = append(news, m)
-		}
+// addChange adds a change to the pass, unless there is nothing to send or to write. before is the stored record, if hasKeys is set.
+func (n *notifier) addChange(change alertChange, before sentAlert, hasKeys bool) {
+	change.isRecorded = hasKeys
+	if change.text != "" {
+		n.messages = append(n.messages, change)
+	} else if hasKeys && (change.record != before || before.State == "") {
+		n.silent = append(n.silent, change)
 	}
-	messages := append(news, reminders...) // The reminders of an old outage must not delay a new alert.
+}
+
+// selectMessages returns the messages that the pass sends, in their order. Messages that could not be sent come last, and take turns, so
+// that they block no other message even if the command hangs. The reminders of an old outage must not delay a new alert either. A warning
+// precedes the jobs, because it may be the cause of their alerts.
+func (n *notifier) selectMessages() []alertChange {
+	rank := func(m alertChange) int {
+		switch {
+		case m.isReminder:
+			return 2
+		case m.isStatusWarning:
+			return 0
+		}
+		return 1
+	}
+	messages := slices.SortedStableFunc(slices.Values(n.messages), func(a, b alertChange) int {
+		return cmp.Or(cmp.Compare(n.unsent[a.key()], n.unsent[b.key()]), cmp.Compare(rank(a), rank(b)))
+	})
 	if left := len(messages) - maxMessagesPerPass; left > 0 {
 		messages = messages[:maxMessagesPerPass]
 		messages[len(messages)-1].text += fmt.Sprintf("; %s alerting in total, and %s left for the next pass",
 			report.Count(n.alertingJobs, "job"), report.Count(left, "message"))
 		n.a.Notify("left %s for the next pass", report.Count(left, "message"))
 	}
-	for _, m := range messages {
-		if err := n.send(ctx, m); err != nil {
-			return fmt.Errorf("the message about job %s was not sent, and the next pass repeats it: %s: %w",
-				app.Quote(m.name), report.Escape(n.command[0]), err)
+	return messages
+}
+
+// applyChanges sends the messages, and updates the keys. If the cluster rejects the keys, the other messages are still sent.
+func (n *notifier) applyChanges(ctx context.Context) error {
+	var sendErr error
+	for _, m := range n.selectMessages() {
+		switch err := n.deliver(ctx, m); {
+		case ctx.Err() != nil:
+			return cmp.Or(err, ctx.Err())
+		case sendErr == nil:
+			sendErr = err
+		case err != nil:
+			n.a.NotifyAlways("%v", err)
 		}
-		n.record(ctx, m)
 	}
 	for _, change := range n.silent {
 		if n.keys.optionalErr == nil || change.record.State == "" { // Any other silent change is only in the details.
-			n.record(ctx, change)
+			n.keys.write(ctx, change)
 		}
 	}
-	if len(messages) > 0 && n.keys.writeErr == nil && n.keys.optionalErr != nil { // cron would mail a warning of every pass.
-		n.a.NotifyAlways("reminders and a second command need permission and quota for more keys under %s: %s",
-			app.Quote(n.prefix+"notified/"), report.Escape(n.keys.optionalErr.Error()))
+	for _, m := range n.messages {
+		delete(n.unsent, m.key())
 	}
-	return n.keys.writeErr
+	for key := range n.unsent { // These messages are no longer due.
+		n.keys.clearUnsent(ctx, key)
+	}
+	if n.hasSent && n.keys.writeErr == nil && n.keys.optionalErr != nil { // cron would mail a warning of every pass.
+		n.a.NotifyAlways("reminders, cluster warnings and a second command need permission and quota for more keys under %s: %s",
+			app.Quote(n.scope.prefix+notifiedPath), report.Escape(n.keys.optionalErr.Error()))
+	}
+	return cmp.Or(sendErr, n.keys.writeErr)
+}
+
+// deliver records a message after sending it, so a crash may repeat a message, but loses none. It skips a new warning for which no key can
+// be written, because every pass would repeat that warning.
+func (n *notifier) deliver(ctx context.Context, m alertChange) error {
+	isMarked := n.keys.markUnsent(ctx, m)
+	if !isMarked && m.isStatusWarning && !m.isRecorded {
+		return nil
+	}
+	if err := n.send(ctx, m); err != nil {
+		subject := "job " + app.Quote(m.name)
+		if m.isStatusWarning {
+			subject = "the warning " + app.Quote(m.name)
+		}
+		return fmt.Errorf("the message about %s was not sent, and the next pass repeats it: %s: %w", subject, report.Escape(n.command[0]), err)
+	}
+	n.hasSent = true
+	if isMarked {
+		n.keys.clearUnsent(ctx, m.key())
+	}
+	n.keys.write(ctx, m)
+	return nil
 }
 
 // send passes a message only as input and in variables, because any client can choose the name of a job.
 func (n *notifier) send(ctx context.Context, m alertChange) error {
+	subject, line := m.name, "job "+m.name+" "+m.text
+	if m.isStatusWarning {
+		subject, line = warningSubject, m.text
+	}
 	cmd := exec.CommandContext(ctx, n.path)
 	cmd.Args, cmd.Err = n.command, nil // child.Lookup accepts a binary that a dot in PATH has found.
-	cmd.Env = n.a.ChildEnvironment(nil, app.JobVariable+"="+blankControlCharacters(m.name), app.JobStateVariable+"="+m.state)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(blankControlCharacters("job "+m.name+" "+m.text)+"\n"), n.a.Out, n.a.Err
+	cmd.Env = n.a.ChildEnvironment(nil, app.JobVariable+"="+blankControlCharacters(subject), app.JobStateVariable+"="+m.state)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(blankControlCharacters(line)+"\n"), n.a.Out, n.a.Err
 	return cmd.Run()
 }
 
@@ -190,10 +273,4 @@ func blankControlCharacters(text string) string {
 		}
 		return c
 	}, text)
-}
-
-func (n *notifier) record(ctx context.Context, change alertChange) {
-	ctx, cancel := n.a.WithPageTimeout(ctx)
-	defer cancel()
-	n.keys.write(ctx, change.name, change.record)
 }
