@@ -87,7 +87,7 @@ var descriptions = []struct {
 	{"conch_job_skipped", "1 if a due time got no run, because the job had already run under another schedule.", []string{"name"}},
 	{"conch_job_without_replica", "1 if the job has had a listed replica of conch cron, and has none now.", []string{"name"}},
 	{"conch_job_replicas_disagree", "1 if replicas of conch cron have had different lines for the job for over an hour.", []string{"name"}},
-	{"conch_job_crontab_rejected", "1 if a replica of conch cron cannot reload the crontab that contains the job.", []string{"name"}},
+	{"conch_job_crontab_rejected", "1 if a replica of conch cron cannot reload the job's crontab, or follow its line.", []string{"name"}},
 	{"conch_job_failed_runs", "Failed or lost runs of the job in the last 50 periods.", []string{"name"}},
 	{"conch_job_missed_periods", "Periods in which the job did not run, among the last 50 up to its latest run.", []string{"name"}},
 	{"conch_job_state", "1 for the job's state; absent while the job is running, new or ok.", []string{"name", "state"}},

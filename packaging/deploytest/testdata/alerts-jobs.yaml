@@ -83,7 +83,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
-            exp_annotations: {summary: "A replica cannot reload the crontab of x: see conch jobs ls --check."}
+            exp_annotations: {summary: "A replica cannot reload or follow the crontab of x: see conch jobs ls --check."}
       - {alertname: ConchJobWithoutReplica, eval_time: 6m, exp_alerts: []}
       - alertname: ConchJobWithoutReplica
         eval_time: 7m

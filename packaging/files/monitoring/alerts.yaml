@@ -319,7 +319,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "A replica cannot reload the crontab of {{ $labels.name }}: see conch jobs ls --check."
+          summary: "A replica cannot reload or follow the crontab of {{ $labels.name }}: see conch jobs ls --check."
       - alert: ConchJobWithoutReplica
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
