@@ -43,7 +43,8 @@ func NoteRejectedCrontab(r *Record, host string, now time.Time) bool {
 // calls it once in each interval. It reports whether the record has changed.
 func SetUnsupported(r *Record, host, cause string, now time.Time, interval time.Duration) bool {
 	ttl := max(rejectionTTL, 4*interval)
-	old, note := r.notes.Rejected, rejection{Cause: clonePrefix(cause, maxUnsupportedBytes), Host: TruncateText(host), Until: now.Add(ttl).UTC()}
+	old := r.notes.Rejected
+	note := rejection{Cause: clonePrefix(cause, maxUnsupportedBytes), Host: TruncateText(host), Until: now.Add(ttl).UTC()}
 	isOwn := old != nil && old.Cause != "" && old.Host == note.Host
 	switch {
 	case cause == "":

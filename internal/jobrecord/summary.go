@@ -137,7 +137,8 @@ func shortenNotes(n notes) notes {
 	}
 	if n.Rejected != nil {
 		short.Rejected = &rejection{
-			Cause: clonePrefix(n.Rejected.Cause, maxUnsupportedBytes), Host: clonePrefix(n.Rejected.Host, maxTextBytes), Until: n.Rejected.Until,
+			Cause: clonePrefix(n.Rejected.Cause, maxUnsupportedBytes),
+			Host:  clonePrefix(n.Rejected.Host, maxTextBytes), Until: n.Rejected.Until,
 		}
 	}
 	return short
