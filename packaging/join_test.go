@@ -43,6 +43,11 @@ func TestJoinCreatesRepairsAndRestoresPackagedCluster(t *testing.T) {
 		n2.run(t, "test ! -e /etc/conch/secret; cmp /etc/conch.toml /usr/share/conch/conch.toml")
 		n2.expect(t, "systemctl is-enabled conch", "disabled")
 	})
+	t.Run("a unit that keeps a node open is rejected", func(t *testing.T) {
+		n2.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[0])
+		n2.expectPart(t, "systemctl daemon-reload; ! "+joinThree+withSecret, "remove CONCH_INSECURE")
+		n2.run(t, "systemctl revert conch")
+	})
 	n2.expectPart(t, joinThree+withSecret, allHealthy)
 	n1.run(t, "conch access app/web >/shared/url; conch kv put color blue")
 
