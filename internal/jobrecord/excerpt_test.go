@@ -15,8 +15,11 @@ func TestShortenedOutputHasOneMarkerThatCountsAllOmittedBytes(t *testing.T) {
 		for limit := len(text) - 1; limit > 3000; limit -= 7 {
 			short := cutMiddle(text, limit)
 			keptHead, keptTail, omitted := splitAtOmission(short)
-			if !strings.HasPrefix(head, keptHead) || !strings.HasSuffix(tail, keptTail) || !utf8.ValidString(short) {
+			if !strings.HasPrefix(head, keptHead) || !strings.HasSuffix(tail, keptTail) {
 				t.Fatalf("at the limit %d, the text is %q, want the start, one marker and the end", limit, short)
+			}
+			if !utf8.ValidString(short) {
+				t.Fatalf("at the limit %d, the text is %q, want whole characters", limit, short)
 			}
 			if got := len(keptHead) + int(omitted) + len(keptTail); got != total || len(short) > limit {
 				t.Fatalf("at the limit %d, %d bytes account for %d bytes of output, want %d", limit, len(short), got, total)

@@ -171,12 +171,15 @@ func TestNotifySendsJobsButEndsNoWarningWhileStatusIsIncomplete(t *testing.T) {
 		t.Errorf("while other warnings displace the first, the messages are %q, want none about its end", got)
 	}
 
-	memcell.On(c, func(*api.StatusRequest) memcell.Fault {
-		return memcell.Answer(&api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "a defect"})
-	})
+	defect := &api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "a defect"}
+	memcell.On(c, func(*api.StatusRequest) memcell.Fault { return memcell.Answer(defect) })
 	c.Put(once.Key("export"), "no record", 0)
-	if got := notifyIn(t, c, 4, "chat"); got.code == 0 || strings.Count(got.out, "\n") != 1 || !strings.HasPrefix(got.out, "job export") {
-		t.Errorf("without a status: got %v, want a failure after only the message about the job export", got)
+	got := notifyIn(t, c, 4, "chat")
+	if got.code == 0 {
+		t.Errorf("without a status: got %v, want a failure", got)
+	}
+	if strings.Count(got.out, "\n") != 1 || !strings.HasPrefix(got.out, "job export") {
+		t.Errorf("without a status, the messages are %q, want only that about the job export", got.out)
 	}
 }
 
@@ -184,7 +187,8 @@ func TestNotifyWithPrefixLeavesOutLocksOfOtherTeams(t *testing.T) {
 	programs.Require(t, "sh")
 	c := clitest.NewCell(t)
 	c.Set(&api.StatusResponse{Looks: []*api.Look{
-		{What: "held", Name: "a/lock", Text: "own"}, {What: "held", Name: "b/lock", Text: "other"}, {What: "node", Name: "n2", Text: "node"},
+		{What: "held", Name: "a/lock", Text: "own"}, {What: "held", Name: "b/lock", Text: "other"},
+		{What: "node", Name: "n2", Text: "node"},
 	}})
 	expectMessages(t, "with a prefix", executeWith(c, nil, "jobs", "notify", "a/", "--", "cat"), "warning: own\nwarning: node\n")
 }

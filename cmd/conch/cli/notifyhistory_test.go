@@ -291,7 +291,8 @@ func (s historyStatus) change(random *rand.Rand, cell *memcell.Node) {
 		status.Quotas = []*api.RightsQuota{{Identity: quota.name, Limits: &api.RightsAmounts{Keys: 100}, Used: used}}
 	}
 	if election := s[3]; election.level > 0 {
-		status.JobWarnings = append(status.JobWarnings, &api.Look{What: "election", Name: election.name, Text: election.name + " keeps failing"})
+		failing := &api.Look{What: "election", Name: election.name, Text: election.name + " keeps failing"}
+		status.JobWarnings = append(status.JobWarnings, failing)
 	}
 	cell.Set(status)
 }

@@ -105,7 +105,8 @@ type expectation struct {
 func (b belief) expect(f *jobFacts, now time.Time) expectation {
 	state, alert := f.state(now)
 	problems, hasSucceeded := f.replicaProblems(now), f.lastSuccess.After(b.lastSuccess)
-	newProblem := strings.Join(slices.DeleteFunc(slices.Clone(problems), func(p string) bool { return slices.Contains(b.problems, p) }), ".*")
+	isKnown := func(problem string) bool { return slices.Contains(b.problems, problem) }
+	newProblem := strings.Join(slices.DeleteFunc(slices.Clone(problems), isKnown), ".*")
 	told, kept := belief{state: state, told: now, failure: f.finished, lastSuccess: f.lastSuccess, problems: problems}, b
 	kept.problems = problems
 	isUndecided := !f.isPaused() && (f.isRetrying(now) || (f.isRunning() && !hasSucceeded))

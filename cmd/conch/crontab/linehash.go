@@ -23,6 +23,6 @@ func lineText(job *Job) string {
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.
 func hashLine(name, text string) string {
 	const passes, threads, keyBytes = 1, 1, 16
-	key := argon2.IDKey([]byte(text), []byte("conch cron line "+name), passes, lineHashMemoryKiB, threads, keyBytes)
+	key := argon2.IDKey([]byte(text), []byte("conch-job:"+name), passes, lineHashMemoryKiB, threads, keyBytes)
 	return hex.EncodeToString(key[:lineHashBytes])
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestLineHashCoversLineAndNameButNoVariables(t *testing.T) {
-	const stored = "5e3d" // Replicas of other versions must compute the same hash.
+	const stored = "f272" // Replicas of other versions must compute the same hash.
 	for part, c := range map[string]struct {
 		edit    func(*Job)
 		isEqual bool

@@ -9,8 +9,11 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// declareDelay is how long the workers usually need to create the records of new jobs.
-const declareDelay = 2 * time.Second
+// How long the workers need to create the records of new jobs: usually, and for a large file on a busy machine.
+const (
+	usualDeclareTime = 2 * time.Second
+	longDeclareTime  = 20 * time.Second
+)
 
 // Roster tells the cluster which jobs this replica has; see [jobrecord.Listing]. No run waits for it, or depends on it.
 type Roster interface {
@@ -82,12 +85,14 @@ func (r *SessionRoster) Listed() <-chan struct{} { return r.listed }
 
 // announceListed makes Listed receive a value, once new jobs have their records.
 func (r *SessionRoster) announceListed() {
-	time.AfterFunc(declareDelay, func() {
+	announce := func() {
 		select {
 		case r.listed <- struct{}{}:
 		default:
 		}
-	})
+	}
+	time.AfterFunc(usualDeclareTime, announce)
+	time.AfterFunc(longDeclareTime, announce)
 }
 
 // Reconcile implements [Roster].

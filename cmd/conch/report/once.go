@@ -256,7 +256,10 @@ func (p *Printer) Job(j Job) error {
 			Declared    *declarationJSON    `json:"declared,omitempty"`
 			Replicas    []jobrecord.Replica `json:"replicas"`
 			JobState
-		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary), j.Replicas, j.State()})
+		}{
+			j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary),
+			j.Replicas, j.State(),
+		})
 	}
 	if !isJob {
 		return p.Line("no recorded run of %s: list the jobs with conch jobs ls", Escape(j.Name))

@@ -67,7 +67,7 @@ func TestJobInLongRunExportsItsTimesAndItsEarlierFailure(t *testing.T) {
 	summary, _ := jobrecord.Summarize(r)
 	summary.Coverage = jobrecord.Coverage{IsEmpty: true, Disagrees: true}
 	for isDetailed, want := range map[bool]map[string]float64{
-		true:  {"last_success_timestamp_seconds": 5, "last_run_duration_seconds": 7, "running_seconds": 70, "failed_runs": 1},
+		true: {"last_success_timestamp_seconds": 5, "last_run_duration_seconds": 7, "running_seconds": 70, "failed_runs": 1},
 		false: {
 			"last_run_failed": 1, "running_seconds": 70, "period_seconds": 60, "skipped": 1, "crontab_rejected": 1,
 			"without_replica": 1, "replicas_disagree": 1,

@@ -71,7 +71,8 @@ func statusOf(j *report.Job, isSender bool) jobStatus {
 	if isSender {
 		status.State, status.alert = jobrecord.StateOK.String(), ""
 		if status.hasAny() {
-			status.State, status.alert = jobrecord.StateWarning.String(), cmp.Or(s.DescribeRejectedCrontab(j.Now), s.DescribeCoverage(j.Now))
+			status.State = jobrecord.StateWarning.String()
+			status.alert = cmp.Or(s.DescribeRejectedCrontab(j.Now), s.DescribeCoverage(j.Now))
 		}
 		return status
 	}

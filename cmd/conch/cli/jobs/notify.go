@@ -242,7 +242,8 @@ func (n *notifier) deliver(ctx context.Context, m alertChange) error {
 		if m.isStatusWarning {
 			subject = "the warning " + app.Quote(m.name)
 		}
-		return fmt.Errorf("the message about %s was not sent, and the next pass repeats it: %s: %w", subject, report.Escape(n.command[0]), err)
+		return fmt.Errorf("the message about %s was not sent, and the next pass repeats it: %s: %w",
+			subject, report.Escape(n.command[0]), err)
 	}
 	n.hasSent = true
 	if isMarked {
