@@ -955,13 +955,16 @@ class Task {
     this.fail(failure);
   }
 
-  /** Is called when the link is gone. @param {boolean} _wasUnsent It has taken a request along that no node has received. */
-  detach(_wasUnsent) {}
+  /** Is called when the last request has had no effect, because no node has received it, or its error is definite. */
+  discountRequest() {}
+
+  /** Is called when the link is gone. */
+  detach() {}
 
   /** Lets another engine continue the task. @param {Engine} engine */
   moveTo(engine) {
     this.engine = engine;
-    this.detach(false);
+    this.detach();
   }
 
   /** Is called when the cluster rejects the client's credential or cell. @param {Failure} failure */
@@ -1038,6 +1041,7 @@ class Call extends Task {
 
 const claimSequence = 1; // of a session's only claim
 const minWaitMs = 1_000; // for which a caller waits, although its session's deadline has passed
+const maxWithdrawals = 1_000; // of requests without a response, in the background; further claims end with their TTL
 
 /**
  * The event closed lets the caller continue. The task goes on after that if the session is empty, or if no node has responded in
@@ -1084,7 +1088,7 @@ class Closing extends Task {
 
   start() {
     const { wasUsed, isTransferred } = this.#how;
-    // A request that no node has received needs no withdrawal. That is true of most calls in an outage.
+    // A request that has had no effect needs no withdrawal. That is true of most calls in an outage.
     if (!this.#session.opens) return this.finish("closed");
     this.engine.add(this);
     if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
@@ -1135,6 +1139,7 @@ class Closing extends Task {
     if (time < overdueAt && !this.#how.isOutage) return overdueAt;
     this.#isOverdue = true;
     this.emit("closed", { ...this.#outcome(), isOverdue: true });
+    if (!this.#sessionID && this.engine.withdrawals.add(this).size > maxWithdrawals) this.#end();
     return Infinity;
   }
 
@@ -2009,8 +2014,9 @@ class Dispatcher {
     for (const task of this.tasks) {
       const isInFlight = task.requestID !== 0;
       this.#forgetRequest(task);
-      if (isInFlight && link.hasSent && !task.isRepeatable) task.fail({ code: "UNKNOWN_OUTCOME", message: "the response was lost" });
-      else task.detach(isInFlight && !link.hasSent);
+      task.detach();
+      if (isInFlight && !link.hasSent) task.discountRequest();
+      else if (isInFlight && !task.isRepeatable) task.fail({ code: "UNKNOWN_OUTCOME", message: "the response was lost" });
     }
   }
 
@@ -2072,6 +2078,7 @@ class Dispatcher {
     }
     this.#forgetRequest(task);
     this.advance(task);
+    if (error?.definite) task.discountRequest();
     if (error && isRetryable(task, error)) {
       this.retry(task, error);
       if (error.code !== "OVERLOADED") link.probe();
@@ -2100,6 +2107,7 @@ class Dispatcher {
       data = encode("Request", { id, [operation]: body });
       if (data.length > maxRequestBytes) throw new Error(\`the request has \${data.length} bytes, but at most 4 MiB are allowed\`);
     } catch (error) {
+      task.discountRequest();
       task.receiveError(operation, { code: "INVALID_ARGUMENT", message: messageOf(error), definite: true });
       return this.advance(task);
     }
@@ -2757,7 +2765,9 @@ class Router {
     const time = now();
     this.heardAt = time;
     const isSpare = link !== this.current && !this.#isSearching;
-    const failsProbe = id === probeID && (isSpare || rejections.includes(error?.code));
+    // WhoAmI rejects an unknown token even while authentication is disabled. If the token matters, the node ends the stream.
+    const isAnswer = !error || error.code === "UNAUTHENTICATED";
+    const failsProbe = id === probeID && !isAnswer && (isSpare || rejections.includes(error.code));
     if (error && (id === helloID || error.code === "CELL_ELSEWHERE" || failsProbe)) {
       this.onFailure(link, error);
     } else if (id === helloID) {
@@ -2768,7 +2778,7 @@ class Router {
       this.#warnOfExpiry(link, time);
     } else if (id !== probeID) {
       if (link === this.current) this.#engine.dispatcher.onResponse(link, response, time);
-    } else if (!error || error.code === "OVERLOADED") {
+    } else if (isAnswer || error.code === "OVERLOADED") {
       this.#onAnswer(link, time);
     } else {
       this.nodeError = error;
@@ -3013,6 +3023,8 @@ class Engine {
   separateClaimsUntil = -Infinity;
   /** The tasks that close a session that no caller waits for. @type {Set<Task>} */
   emptySessions = new Set();
+  /** The overdue tasks that withdraw a request without a response. @type {Set<Task>} */
+  withdrawals = new Set();
 
   #isStepDue = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -3043,6 +3055,7 @@ class Engine {
   remove(task) {
     this.host.tasks.delete(task.id);
     this.emptySessions.delete(task);
+    this.withdrawals.delete(task);
     this.dispatcher.remove(task);
   }
 
@@ -3160,7 +3173,7 @@ class Session extends Task {
   deadline = -Infinity;
   /** The OpenSession without the claim. With its nonce, a repeated request opens one session. @type {Message} */
   opening;
-  /** How many OpenSession requests a node may have received. */
+  /** How many OpenSession requests may have taken effect. */
   opens = 0;
   /** The cluster may have the claim. */
   mayHaveClaim = false;
@@ -3186,6 +3199,7 @@ class Session extends Task {
   /** @type {Message | undefined} */
   #grant;
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the caller has got the grant
   #endedAt = Infinity;
   #stalledMs = 0; // the engine's total at the last renewal
@@ -3206,6 +3220,7 @@ class Session extends Task {
     this.ttlMs = command.ttlMs;
     /** @type {Message} */
     this.claim = command.claim;
+    this.#neededMs = this.ttlMs / 2;
     this.#waitDeadline = this.beganAt + (command.waitMs ?? Infinity);
     this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
     const nonce = Buffer.from(node_crypto.randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
@@ -3260,10 +3275,12 @@ class Session extends Task {
     }
   }
 
-  /** @param {boolean} wasUnsent */
-  detach(wasUnsent) {
+  discountRequest() {
+    if (!this.sessionID) this.opens--;
+  }
+
+  detach() {
     this.#isAttached = false;
-    if (wasUnsent && !this.sessionID) this.opens--;
   }
 
   /** @param {Engine} engine */
@@ -3337,6 +3354,7 @@ class Session extends Task {
   onAlive(sentAt, time) {
     this.renewedAt = Math.max(this.renewedAt, sentAt);
     this.#extend(time);
+    if (this.#grant && this.#isAttached) this.#neededMs /= 2; // if responses are slow, that much may never remain
   }
 
   /** @param {Message} event @param {number} time */
@@ -3405,7 +3423,6 @@ class Session extends Task {
   /** @param {Failure} failure */
   #onOpenError(failure) {
     const { engine } = this;
-    if (failure.definite) this.opens--;
     if (this.#opensWithClaim && ["SESSION_NOT_FOUND", "NOT_ENABLED"].includes(failure.code)) {
       if (!this.opens) engine.separateClaimsUntil = now() + separateClaimsMs;
       // An earlier attempt may have acquired the lock in a session that has since ended.
@@ -3464,7 +3481,7 @@ class Session extends Task {
   /** @param {number} time */
   #handOver(time) {
     if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
-    if (this.deadline - time < this.ttlMs / 2) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    if (this.deadline - time < this.#neededMs) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
     const { token, names, term, predecessor } = this.#grant;
     const { host, dispatcher } = this.engine;
     this.#isHeld = true;
@@ -5384,7 +5401,10 @@ async function take(core, kind, name, rest) {
 
 const slowCallerMs = 1_000; // a caller that takes longer for one value of a key is given the newest value next
 
-/** Follows a key or a leader, with one subscription after the other. A watch that the caller has dropped starts no further one. */
+/** Ends the subscription of a generator that its caller has dropped without calling return. */
+const droppedWatches = new FinalizationRegistry((/** @type {() => void} */ unsubscribe) => unsubscribe());
+
+/** Follows a key or a leader, with one subscription after the other. */
 class Watch {
   #core;
   #space;
@@ -5410,8 +5430,14 @@ class Watch {
     this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
 
+  values() {
+    const values = this.#generate();
+    droppedWatches.register(values, this.#unsubscribe.bind(this));
+    return values;
+  }
+
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
-  async *values() {
+  async *#generate() {
     /** @type {string | undefined | null} */
     let last = null;
     try {

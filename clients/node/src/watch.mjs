@@ -10,7 +10,10 @@ import { textOf, toError } from "./wire.mjs";
 
 const slowCallerMs = 1_000; // a caller that takes longer for one value of a key is given the newest value next
 
-/** Follows a key or a leader, with one subscription after the other. A watch that the caller has dropped starts no further one. */
+/** Ends the subscription of a generator that its caller has dropped without calling return. */
+const droppedWatches = new FinalizationRegistry((/** @type {() => void} */ unsubscribe) => unsubscribe());
+
+/** Follows a key or a leader, with one subscription after the other. */
 export class Watch {
   #core;
   #space;
@@ -36,8 +39,14 @@ export class Watch {
     this.#skipLog = core.newRetryLog("VALUES_SKIPPED");
   }
 
+  values() {
+    const values = this.#generate();
+    droppedWatches.register(values, this.#unsubscribe.bind(this));
+    return values;
+  }
+
   /** @returns {AsyncGenerator<string | undefined, void, void>} */
-  async *values() {
+  async *#generate() {
     /** @type {string | undefined | null} */
     let last = null;
     try {

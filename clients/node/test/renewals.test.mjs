@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { Client } from "../conch.mjs";
 import { RetryLog } from "../src/retry-log.mjs";
 import { session, startFakeNode } from "./fake-node.mjs";
-import { captureWarnings, until } from "./helpers.mjs";
+import { captureWarnings, times, until } from "./helpers.mjs";
 
 const ttlMs = 600_000;
 
@@ -137,4 +137,29 @@ test("a lasting cause is repeated at a low rate", () => {
     skip(7_000);
   }
   assert.deepEqual(reportedAt, [0, 35, 63]);
+});
+
+test("a grant is handed over although no response leaves half of the TTL", async (t) => {
+  const node = await startFakeNode(t);
+  node.handlers.acquire = (body) => skip(ttlMs / 2) ?? node.defaults.acquire(body);
+  node.handlers.keepAlive = ({ sessions: [{ number }] }, stream) => {
+    const delayMs = node.sent("keepAlive").length < 10 ? 0.45 * ttlMs : 0;
+    stream.push({ alive: { sessions: [{ session, number: number - delayMs }] } });
+  };
+  const renewals = await new Client(node.endpoint).lock("job", { ttlMs }, () => node.sent("keepAlive").length);
+  assert(renewals < 10, `the grant was handed over after ${renewals} keep-alives, want fewer than 10`);
+});
+
+test("at most 1,000 requests without a response are withdrawn after an outage", async (t) => {
+  const node = await startFakeNode(t, { openSession: () => ({ code: "UNKNOWN_OUTCOME", message: "the leader is gone" }) });
+  const client = new Client(node.endpoint);
+  const failed = times(1_010, () => assert.rejects(client.lock("job", { waitMs: 0 })));
+  await until(() => new Set(node.sent("openSession").map(({ nonce }) => String(nonce))).size === 1_010);
+  const passing = setInterval(skip, 50, 500);
+  await failed;
+  clearInterval(passing);
+  node.handlers = node.defaults;
+  await until(() => node.sent("closeSession").length >= 1_000);
+  await client.close();
+  assert.equal(new Set(node.sent("closeSession").map((request) => request.session)).size, 1_000);
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { test } from "node:test";
 import { Client } from "../conch.mjs";
-import { grant, session, startFakeNode, token } from "./fake-node.mjs";
+import { grant, noLeader, session, startFakeNode, token } from "./fake-node.mjs";
 import { until } from "./helpers.mjs";
 
 const ttlMs = 600_000;
@@ -89,4 +89,24 @@ test("a request that has never had a connection is not withdrawn", async (t) => 
   await assert.rejects(waiting, { name: "AbortError" });
   await client.close();
   assert.deepEqual(node.sent("openSession"), []);
+});
+
+test("a token that the cluster does not know works while authentication is disabled", async (t) => {
+  const node = await startFakeNode(t, { whoAmI: () => ({ code: "UNAUTHENTICATED", message: "unknown token", definite: true }) });
+  assert.equal(await new Client(node.endpoint, { token: "unknown" }).lock("job", { ttlMs }, (lock) => lock.token), token);
+  assert.equal(node.streams.length, 1);
+});
+
+test("a request that a node without a leader has rejected is not withdrawn", async (t) => {
+  const node = await startFakeNode(t, { openSession: () => ({ ...noLeader, retryAfterMs: 1_000 }) });
+  const client = new Client(node.endpoint);
+  const stop = new AbortController();
+  const waiting = client.lock("job", { signal: stop.signal });
+  await until(() => node.sent("openSession").length);
+  await client.get("key");
+  node.handlers = node.defaults;
+  stop.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  await client.close();
+  assert.deepEqual(node.sent("cancelClaim", "closeSession"), []);
 });

@@ -1,5 +1,7 @@
 import assert from "node:assert";
 import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { Client } from "../conch.mjs";
 import { startFakeNode } from "./fake-node.mjs";
 import { captureWarnings, times, until } from "./helpers.mjs";
@@ -59,4 +61,13 @@ test("a watch reports a rejected credential by default, and resumes", async (t) 
   const { watch } = await startWatch(t, { watch: () => (warnings().length ? changes(2) : rejected) });
   assert.equal(await next(watch), "v2");
   assert.deepEqual(warnings(), ['watch "key": expired (UNAUTHENTICATED); retrying until the credential is accepted']);
+});
+
+test("a watch that its caller has dropped is cancelled", async (t) => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc");
+  const node = await startFakeNode(t, { watch: () => changes(2) });
+  const readAndDrop = async (watch) => [await next(watch), await next(watch)];
+  assert.deepEqual(await readAndDrop(new Client(node.endpoint).watch("key")), ["value", "v2"]);
+  await until(() => collectGarbage() ?? node.sent("cancelWatch").length);
 });

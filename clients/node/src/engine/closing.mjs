@@ -9,6 +9,7 @@ import { Task, silenceTimeoutMs } from "./task.mjs";
 
 export const claimSequence = 1; // of a session's only claim
 const minWaitMs = 1_000; // for which a caller waits, although its session's deadline has passed
+const maxWithdrawals = 1_000; // of requests without a response, in the background; further claims end with their TTL
 
 /**
  * The event closed lets the caller continue. The task goes on after that if the session is empty, or if no node has responded in
@@ -55,7 +56,7 @@ export class Closing extends Task {
 
   start() {
     const { wasUsed, isTransferred } = this.#how;
-    // A request that no node has received needs no withdrawal. That is true of most calls in an outage.
+    // A request that has had no effect needs no withdrawal. That is true of most calls in an outage.
     if (!this.#session.opens) return this.finish("closed");
     this.engine.add(this);
     if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
@@ -106,6 +107,7 @@ export class Closing extends Task {
     if (time < overdueAt && !this.#how.isOutage) return overdueAt;
     this.#isOverdue = true;
     this.emit("closed", { ...this.#outcome(), isOverdue: true });
+    if (!this.#sessionID && this.engine.withdrawals.add(this).size > maxWithdrawals) this.#end();
     return Infinity;
   }
 

@@ -89,8 +89,9 @@ export class Dispatcher {
     for (const task of this.tasks) {
       const isInFlight = task.requestID !== 0;
       this.#forgetRequest(task);
-      if (isInFlight && link.hasSent && !task.isRepeatable) task.fail({ code: "UNKNOWN_OUTCOME", message: "the response was lost" });
-      else task.detach(isInFlight && !link.hasSent);
+      task.detach();
+      if (isInFlight && !link.hasSent) task.discountRequest();
+      else if (isInFlight && !task.isRepeatable) task.fail({ code: "UNKNOWN_OUTCOME", message: "the response was lost" });
     }
   }
 
@@ -152,6 +153,7 @@ export class Dispatcher {
     }
     this.#forgetRequest(task);
     this.advance(task);
+    if (error?.definite) task.discountRequest();
     if (error && isRetryable(task, error)) {
       this.retry(task, error);
       if (error.code !== "OVERLOADED") link.probe();
@@ -180,6 +182,7 @@ export class Dispatcher {
       data = encode("Request", { id, [operation]: body });
       if (data.length > maxRequestBytes) throw new Error(`the request has ${data.length} bytes, but at most 4 MiB are allowed`);
     } catch (error) {
+      task.discountRequest();
       task.receiveError(operation, { code: "INVALID_ARGUMENT", message: messageOf(error), definite: true });
       return this.advance(task);
     }

@@ -24,6 +24,8 @@ export class Engine {
   separateClaimsUntil = -Infinity;
   /** The tasks that close a session that no caller waits for. @type {Set<Task>} */
   emptySessions = new Set();
+  /** The overdue tasks that withdraw a request without a response. @type {Set<Task>} */
+  withdrawals = new Set();
 
   #isStepDue = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -54,6 +56,7 @@ export class Engine {
   remove(task) {
     this.host.tasks.delete(task.id);
     this.emptySessions.delete(task);
+    this.withdrawals.delete(task);
     this.dispatcher.remove(task);
   }
 

@@ -141,7 +141,9 @@ export class Router {
     const time = now();
     this.heardAt = time;
     const isSpare = link !== this.current && !this.#isSearching;
-    const failsProbe = id === probeID && (isSpare || rejections.includes(error?.code));
+    // WhoAmI rejects an unknown token even while authentication is disabled. If the token matters, the node ends the stream.
+    const isAnswer = !error || error.code === "UNAUTHENTICATED";
+    const failsProbe = id === probeID && !isAnswer && (isSpare || rejections.includes(error.code));
     if (error && (id === helloID || error.code === "CELL_ELSEWHERE" || failsProbe)) {
       this.onFailure(link, error);
     } else if (id === helloID) {
@@ -152,7 +154,7 @@ export class Router {
       this.#warnOfExpiry(link, time);
     } else if (id !== probeID) {
       if (link === this.current) this.#engine.dispatcher.onResponse(link, response, time);
-    } else if (!error || error.code === "OVERLOADED") {
+    } else if (isAnswer || error.code === "OVERLOADED") {
       this.#onAnswer(link, time);
     } else {
       this.nodeError = error;

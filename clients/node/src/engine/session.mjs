@@ -29,7 +29,7 @@ export class Session extends Task {
   deadline = -Infinity;
   /** The OpenSession without the claim. With its nonce, a repeated request opens one session. @type {Message} */
   opening;
-  /** How many OpenSession requests a node may have received. */
+  /** How many OpenSession requests may have taken effect. */
   opens = 0;
   /** The cluster may have the claim. */
   mayHaveClaim = false;
@@ -55,6 +55,7 @@ export class Session extends Task {
   /** @type {Message | undefined} */
   #grant;
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the caller has got the grant
   #endedAt = Infinity;
   #stalledMs = 0; // the engine's total at the last renewal
@@ -75,6 +76,7 @@ export class Session extends Task {
     this.ttlMs = command.ttlMs;
     /** @type {Message} */
     this.claim = command.claim;
+    this.#neededMs = this.ttlMs / 2;
     this.#waitDeadline = this.beganAt + (command.waitMs ?? Infinity);
     this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
     const nonce = Buffer.from(randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
@@ -129,10 +131,12 @@ export class Session extends Task {
     }
   }
 
-  /** @param {boolean} wasUnsent */
-  detach(wasUnsent) {
+  discountRequest() {
+    if (!this.sessionID) this.opens--;
+  }
+
+  detach() {
     this.#isAttached = false;
-    if (wasUnsent && !this.sessionID) this.opens--;
   }
 
   /** @param {Engine} engine */
@@ -206,6 +210,7 @@ export class Session extends Task {
   onAlive(sentAt, time) {
     this.renewedAt = Math.max(this.renewedAt, sentAt);
     this.#extend(time);
+    if (this.#grant && this.#isAttached) this.#neededMs /= 2; // if responses are slow, that much may never remain
   }
 
   /** @param {Message} event @param {number} time */
@@ -274,7 +279,6 @@ export class Session extends Task {
   /** @param {Failure} failure */
   #onOpenError(failure) {
     const { engine } = this;
-    if (failure.definite) this.opens--;
     if (this.#opensWithClaim && ["SESSION_NOT_FOUND", "NOT_ENABLED"].includes(failure.code)) {
       if (!this.opens) engine.separateClaimsUntil = now() + separateClaimsMs;
       // An earlier attempt may have acquired the lock in a session that has since ended.
@@ -333,7 +337,7 @@ export class Session extends Task {
   /** @param {number} time */
   #handOver(time) {
     if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
-    if (this.deadline - time < this.ttlMs / 2) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
+    if (this.deadline - time < this.#neededMs) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
     const { token, names, term, predecessor } = this.#grant;
     const { host, dispatcher } = this.engine;
     this.#isHeld = true;

@@ -48,13 +48,16 @@ export class Task {
     this.fail(failure);
   }
 
-  /** Is called when the link is gone. @param {boolean} _wasUnsent It has taken a request along that no node has received. */
-  detach(_wasUnsent) {}
+  /** Is called when the last request has had no effect, because no node has received it, or its error is definite. */
+  discountRequest() {}
+
+  /** Is called when the link is gone. */
+  detach() {}
 
   /** Lets another engine continue the task. @param {Engine} engine */
   moveTo(engine) {
     this.engine = engine;
-    this.detach(false);
+    this.detach();
   }
 
   /** Is called when the cluster rejects the client's credential or cell. @param {Failure} failure */
