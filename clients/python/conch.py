@@ -349,6 +349,17 @@ def _forked() -> ConchError:
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
 
+# The garbage collector runs finalizers on any thread, also on an engine's. If one waited there, all renewals would stop for good.
+_this_thread = _unpatched("_thread", "_local")()
+
+
+def _mark_engine_thread() -> None:
+    _this_thread.is_engine = True
+
+
+def _is_engine_thread() -> bool:
+    return hasattr(_this_thread, "is_engine")
+
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
     """Run a coroutine that was created with blocking=True, and return its result."""
@@ -413,6 +424,8 @@ def _new_sleeper() -> _Sleeper:
 
 
 def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
+    if _is_engine_thread():
+        raise RuntimeError("conch cannot wait for the cluster in a finalizer: only release and close work there")
     end = math.inf if timeout is None else _now() + timeout
     sleeper, process = _new_sleeper(), os.getpid()
     wake = sleeper.wake
@@ -453,6 +466,12 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
             event.wakers.pop(wake, None)
         if timer:
             timer.cancel()
+
+
+async def _wait_for_cleanup(done: _Event, timeout: Optional[float], blocking: bool) -> None:
+    """Wait for a step of release or close. Such a step goes on by itself, so a finalizer on an engine's thread does not wait."""
+    if not _is_engine_thread():
+        await _wait_for((done,), timeout, blocking)
 
 
 class _Gate:
@@ -1029,7 +1048,8 @@ def _trust_anchor(key: str) -> bytes:
 
 _MAX_TLS_CONTEXTS = 8
 _PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
-_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
+# An access token, a cluster URL, a JWT, or PEM text, also in base64.
+_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|:conch_.{50}|-----(BEGIN|END)")
 _TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
 _WRONG_KEY = (
     "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "
@@ -1407,8 +1427,9 @@ class _Link:
         self.is_closed = True
         self._socket.close()
         self._tls = self._websocket = None
-        for buffer in self._requests, self._plaintext, self._unsent, self._received, self._packet:
-            buffer.clear()
+        self._requests.clear()
+        # A forked child cannot clear a buffer that its parent was sending.
+        self._plaintext, self._unsent, self._received, self._packet = bytearray(), bytearray(), bytearray(), bytearray()
 
     def flush(self) -> None:
         """Write as much as the socket takes."""
@@ -1902,7 +1923,7 @@ def _log_in_process(process: int, level: int, message: str, arguments: Any, erro
 async def _wait_for_logs(timeout: float, blocking: bool) -> None:
     last = _workers().logs.last
     if last:
-        await _wait_for((last.done,), timeout, blocking)
+        await _wait_for_cleanup(last.done, timeout, blocking)
 
 
 atexit.register(lambda: _complete(_wait_for_logs(_EXIT_TIMEOUT, blocking=True)))
@@ -2000,7 +2021,7 @@ class _Router:
     def describe_failure(self) -> ConchError:
         """Return the error for a call that no node has decided."""
         if self.rejection and self.rejection.code != "CELL_ELSEWHERE":
-            return self.rejection
+            return ConchError(self.rejection.code, self.rejection.message, self.rejection.details)  # each caller adds to its error
         reasons: Dict[str, List[str]] = {}
         for endpoint in self._addresses.endpoints:
             default = "timed out" if self._addresses.is_known(endpoint) else "its name is not known"
@@ -2626,8 +2647,15 @@ def _seconds(duration: _Duration) -> float:
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
+def _float_seconds(duration: _Duration) -> float:
+    """Return a float, because the engine adds it to its clock. Other numbers, such as a Decimal, would raise an exception there."""
+    if isinstance(duration, (str, bytes)):
+        raise TypeError(f"{duration!r} is text, not a number of seconds or a timedelta")
+    return float(_seconds(duration))
+
+
 def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
-    return None if timeout is None else _seconds(timeout)
+    return None if timeout is None else _float_seconds(timeout)
 
 
 def _millis(name: str, option: str, duration: _Duration) -> int:
@@ -2829,7 +2857,7 @@ class _CredentialExpiry:
 # ---- _engine.py ----
 # The thread that owns all sockets, timers and tasks of a client. Callers append to its inbox, and wait.
 #
-# It is a native thread, also under asyncio, gevent and eventlet, so a blocked event loop costs no lock. It runs no code of the user,
+# It is a native thread, also under asyncio, gevent and eventlet, so a blocked event loop costs no lock. It calls no code of the user,
 # and takes no mutex. It starts with the first call, and ends when the client has been idle for a while. It repeats these steps:
 #
 # 1. Run the functions in the inbox.
@@ -2967,6 +2995,7 @@ class _Engine:
                 self._running.release()
 
     def _run(self) -> None:
+        _mark_engine_thread()
         while (self._inbox or self.holds) and self._running.acquire(False):  # a caller may have posted just before the release
             try:
                 self._serve()
@@ -3330,6 +3359,8 @@ class _Session(_Task):
         return claim
 
     def may_retry(self, error: ConchError) -> bool:
+        if not self.id:
+            self._discount_opening(error)
         return _is_transient(error) or (not self.id and error.code == "LIMIT_REACHED" and self._may_fill_quota)
 
     def on_link_lost(self) -> None:
@@ -3402,9 +3433,13 @@ class _Session(_Task):
             self._on_claim_error(_error_of(result["claimError"]))
         # Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
 
-    def _on_open_error(self, error: ConchError) -> None:
+    def _discount_opening(self, error: ConchError) -> None:
+        """Forget an OpenSession that has had no effect, so that it needs no withdrawal."""
         if error.details.get("definite") and len(self.opening_links) == 1:
             self.opening_links, self.claim_sequence, self.sequence = [], 0, 0
+
+    def _on_open_error(self, error: ConchError) -> None:
+        self._discount_opening(error)
         if not self._may_combine or error.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
             self._fail(error)
             return
@@ -4211,7 +4246,7 @@ class _Lock:
         _utf8(name)
         if "atLeastMs" in self.options.fields and self.options.items[0].get("mode", "EXCLUSIVE") != "EXCLUSIVE":
             raise _invalid(name, "at_least requires an exclusive lock, so it cannot be combined with shared or capacity")
-        if not (ttl > 0 and (wait is None or wait >= 0)):
+        if not (0 < ttl < _YEAR and (wait is None or wait >= 0)):
             raise _invalid(name, f"wait {wait}, ttl {ttl}: want seconds")
         return None if wait is None or wait >= _YEAR else wait
 
@@ -4297,7 +4332,7 @@ async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blo
 
 async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
     if hold.process == os.getpid():
-        await _wait_for((hold.closed,), None, blocking)
+        await _wait_for_cleanup(hold.closed, None, blocking)
     if lost:
         raise lost
 
@@ -5644,8 +5679,8 @@ class _BaseClient(Generic[_C]):
         lock_delay: Optional[_Duration], under: Iterable[_Claim], on_lost: _OnLost, cancel_on_loss: Optional[bool],
     ) -> _C:
         _check_on_lost(name, on_lost)
-        session_ttl = _session_ttl(_seconds(ttl), lock_delay, fields)
-        options = _Options(kind, name, fields, _timeout_seconds(wait), _seconds(ttl), session_ttl, on_lost, cancel_on_loss)
+        session_ttl = _session_ttl(_float_seconds(ttl), lock_delay, fields)
+        options = _Options(kind, name, fields, _timeout_seconds(wait), _float_seconds(ttl), session_ttl, on_lost, cancel_on_loss)
         return self._claim_type(_Lock(self._engines, options, [claim._hold for claim in under]))
 
     def _job_call(
@@ -5681,13 +5716,13 @@ class _BaseClient(Generic[_C]):
                 hold.give_back()
         for hold in holds:
             if hold.given_back:
-                await _wait_for((hold.closed,), None, blocking)
+                await _wait_for_cleanup(hold.closed, None, blocking)
                 hold.warn_if_left_behind()
         for done in list(engine.dispatcher.background_closes.values()):
-            await _wait_for((done,), None, blocking)
+            await _wait_for_cleanup(done, None, blocking)
         done = _Event()
         engine.post(engine.shut_down, done, until=done)
-        await _wait_for((done,), None, blocking)
+        await _wait_for_cleanup(done, None, blocking)
         await _wait_for_logs(_LOG_WAIT, blocking)
 
 

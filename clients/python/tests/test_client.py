@@ -8,6 +8,7 @@ import pickle
 import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from decimal import Decimal
 
 import conch
 import pytest
@@ -66,6 +67,18 @@ def test_timedelta(client, name):
     assert run.end - run.begin == timedelta(hours=1)
     with raises("INVALID_ARGUMENT"):
         client.lock(name, at_least=-minute)
+
+
+def test_no_duration_raises_an_exception_in_the_engine(client, name):
+    async def main():
+        async with conch.AsyncClient() as other:
+            with raises("INVALID_ARGUMENT"):
+                await asyncio.wait_for(other.lock(name, ttl=float("inf")).acquire(), TIMEOUT)
+            assert await asyncio.wait_for(other.lock(name, wait=Decimal(60), ttl=Decimal(600)).acquire(), TIMEOUT)
+
+    asyncio.run(main())
+    with pytest.raises(TypeError, match="is text"):
+        client.lock(name, ttl="10")
 
 
 @pytest.mark.parametrize(

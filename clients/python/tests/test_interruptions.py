@@ -284,3 +284,60 @@ def test_a_process_without_threads_can_read_but_not_lock(client, name, monkeypat
     assert client.get(name) is None
     with pytest.raises(RuntimeError, match="cannot start a thread"):
         client.lock(name).acquire()
+
+
+def test_finalizers_on_the_thread_of_the_engine_do_not_stop_it(name):
+    printed = python(f"""
+import gc, conch, support
+
+class Export:
+    def __init__(self, client):
+        self.client, self.rows = client, self.read()
+        next(self.rows)
+
+    def read(self):
+        with self.client.lock("{name}", ttl=600):
+            yield
+
+class Owner:
+    def __init__(self, client):
+        self.client, self.cycle = client, self
+
+    def __del__(self):
+        try:
+            self.client.get("key")
+        except RuntimeError as e:
+            print(e)
+        self.client.close()
+        print("closed")
+
+gc.disable()
+with conch.Client() as client:
+    for create in Export, Owner:
+        create(client)
+        collected = conch._events._Event()
+        client._engines.current.post(lambda: (gc.collect(), collected.set()))
+        assert collected.wait(60)
+        support.until(lambda: support.free("{name}"))
+""")
+    assert printed.splitlines() == ["conch cannot wait for the cluster in a finalizer: only release and close work there", "closed"]
+
+
+def test_fork_while_the_engine_sends_raises_nothing_in_the_child():
+    python("""
+import os, sys, threading, conch
+
+def send():
+    while True:
+        conch.get("key")
+
+conch.get("key")
+for _ in range(3):
+    threading.Thread(target=send, daemon=True).start()
+sys.unraisablehook = lambda _: os._exit(1)
+for _ in range(30):
+    child = os.fork()
+    if not child:
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+""")

@@ -80,3 +80,24 @@ def test_request_that_no_node_has_accepted_is_not_withdrawn(relay, relayed, name
     with raises("UNAUTHENTICATED"):
         relayed.lock(name).acquire()
     assert relayed.get(name) is None and "openSession" not in relay.operations
+
+
+def test_request_that_a_node_without_a_leader_has_rejected_is_not_withdrawn(relay, relayed, name, monkeypatch):
+    monkeypatch.setattr(conch._session._Session, "give_up_at", lambda task: 0 if task in task.dispatcher._paused else float("inf"))
+    relay.reject("openSession", "NO_LEADER")
+    with raises("NO_LEADER"):
+        relayed.lock(name).acquire()
+    assert not relayed._engines.current.dispatcher.withdrawals
+
+
+def test_calls_that_fail_in_one_outage_have_separate_errors(relay, relayed, name, monkeypatch):
+    router = relayed._engines.current.dispatcher.router
+    monkeypatch.setattr(conch._call._Call, "give_up_at", lambda _: 0 if router.rejection else float("inf"))
+    relay.reject("hello", "OVERLOADED", times=1)
+    relay.on_response = lambda _: DROP
+    errors = []
+    for _ in range(2):
+        with raises("OVERLOADED") as caught:
+            relayed.get(name)
+        errors.append(caught.value)
+    assert errors[0] is not errors[1]

@@ -30,6 +30,7 @@ func TestNoClientShowsSecretGivenInPlaceOfItsFile(t *testing.T) {
 		{"CONCH_CREDENTIAL_FILE", "conch_" + secret},
 		{"CONCH_CREDENTIAL_FILE", ` "eyJ` + strings.Repeat(secret, 20) + `"`}, // too long for a file name
 		{"CONCH_CREDENTIAL_FILE", "Bearer conch_" + secret},
+		{"CONCH_CREDENTIAL_FILE", "conch://:conch_" + secret + "@127.0.0.1:1"},
 		{"CONCH_KEY", key},
 		{"CONCH_TLS_KEY", "LS0tLS1CRUdJTiB" + secret},
 		{"CONCH_CERT", "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n" + key},

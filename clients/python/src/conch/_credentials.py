@@ -12,7 +12,8 @@ from ._cluster_url import _CLUSTER_NAME, _ClusterURL, _trust_anchor
 
 _MAX_TLS_CONTEXTS = 8
 _PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
-_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|-----(BEGIN|END)")  # a token, a JWT, or PEM text, also in base64
+# An access token, a cluster URL, a JWT, or PEM text, also in base64.
+_SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|:conch_.{50}|-----(BEGIN|END)")
 _TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
 _WRONG_KEY = (
     "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "

@@ -1,6 +1,6 @@
 """The thread that owns all sockets, timers and tasks of a client. Callers append to its inbox, and wait.
 
-It is a native thread, also under asyncio, gevent and eventlet, so a blocked event loop costs no lock. It runs no code of the user,
+It is a native thread, also under asyncio, gevent and eventlet, so a blocked event loop costs no lock. It calls no code of the user,
 and takes no mutex. It starts with the first call, and ends when the client has been idle for a while. It repeats these steps:
 
 1. Run the functions in the inbox.
@@ -29,7 +29,7 @@ from ._config import _Settings
 from ._credential_expiry import _CredentialExpiry
 from ._dispatcher import _MAX_IN_FLIGHT, _Dispatcher
 from ._errors import _client_closed, _forked
-from ._events import _Event, _ThreadSleeper
+from ._events import _Event, _mark_engine_thread, _ThreadSleeper
 from ._green import _unpatched
 from ._link import _Link
 from ._retry_log import _RetryLog
@@ -165,6 +165,7 @@ class _Engine:
                 self._running.release()
 
     def _run(self) -> None:
+        _mark_engine_thread()
         while (self._inbox or self.holds) and self._running.acquire(False):  # a caller may have posted just before the release
             try:
                 self._serve()

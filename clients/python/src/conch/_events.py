@@ -23,6 +23,17 @@ from ._green import _green, _Sleeper, _unpatched
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
 
+# The garbage collector runs finalizers on any thread, also on an engine's. If one waited there, all renewals would stop for good.
+_this_thread = _unpatched("_thread", "_local")()
+
+
+def _mark_engine_thread() -> None:
+    _this_thread.is_engine = True
+
+
+def _is_engine_thread() -> bool:
+    return hasattr(_this_thread, "is_engine")
+
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
     """Run a coroutine that was created with blocking=True, and return its result."""
@@ -87,6 +98,8 @@ def _new_sleeper() -> _Sleeper:
 
 
 def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
+    if _is_engine_thread():
+        raise RuntimeError("conch cannot wait for the cluster in a finalizer: only release and close work there")
     end = math.inf if timeout is None else _now() + timeout
     sleeper, process = _new_sleeper(), os.getpid()
     wake = sleeper.wake
@@ -127,6 +140,12 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
             event.wakers.pop(wake, None)
         if timer:
             timer.cancel()
+
+
+async def _wait_for_cleanup(done: _Event, timeout: Optional[float], blocking: bool) -> None:
+    """Wait for a step of release or close. Such a step goes on by itself, so a finalizer on an engine's thread does not wait."""
+    if not _is_engine_thread():
+        await _wait_for((done,), timeout, blocking)
 
 
 class _Gate:

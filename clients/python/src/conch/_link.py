@@ -111,8 +111,9 @@ class _Link:
         self.is_closed = True
         self._socket.close()
         self._tls = self._websocket = None
-        for buffer in self._requests, self._plaintext, self._unsent, self._received, self._packet:
-            buffer.clear()
+        self._requests.clear()
+        # A forked child cannot clear a buffer that its parent was sending.
+        self._plaintext, self._unsent, self._received, self._packet = bytearray(), bytearray(), bytearray(), bytearray()
 
     def flush(self) -> None:
         """Write as much as the socket takes."""

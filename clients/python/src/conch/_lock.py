@@ -13,7 +13,7 @@ from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
 from ._engine import _Engines
 from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
-from ._events import _Ticket, _wait_for
+from ._events import _Ticket, _wait_for, _wait_for_cleanup
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _Holds
 from ._loss import _LossHandler
@@ -90,7 +90,7 @@ class _Lock:
         _utf8(name)
         if "atLeastMs" in self.options.fields and self.options.items[0].get("mode", "EXCLUSIVE") != "EXCLUSIVE":
             raise _invalid(name, "at_least requires an exclusive lock, so it cannot be combined with shared or capacity")
-        if not (ttl > 0 and (wait is None or wait >= 0)):
+        if not (0 < ttl < _YEAR and (wait is None or wait >= 0)):
             raise _invalid(name, f"wait {wait}, ttl {ttl}: want seconds")
         return None if wait is None or wait >= _YEAR else wait
 
@@ -176,7 +176,7 @@ async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blo
 
 async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
     if hold.process == os.getpid():
-        await _wait_for((hold.closed,), None, blocking)
+        await _wait_for_cleanup(hold.closed, None, blocking)
     if lost:
         raise lost
 

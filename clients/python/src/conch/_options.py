@@ -133,8 +133,15 @@ def _seconds(duration: _Duration) -> float:
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
+def _float_seconds(duration: _Duration) -> float:
+    """Return a float, because the engine adds it to its clock. Other numbers, such as a Decimal, would raise an exception there."""
+    if isinstance(duration, (str, bytes)):
+        raise TypeError(f"{duration!r} is text, not a number of seconds or a timedelta")
+    return float(_seconds(duration))
+
+
 def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
-    return None if timeout is None else _seconds(timeout)
+    return None if timeout is None else _float_seconds(timeout)
 
 
 def _millis(name: str, option: str, duration: _Duration) -> int:

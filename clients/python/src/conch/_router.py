@@ -85,7 +85,7 @@ class _Router:
     def describe_failure(self) -> ConchError:
         """Return the error for a call that no node has decided."""
         if self.rejection and self.rejection.code != "CELL_ELSEWHERE":
-            return self.rejection
+            return ConchError(self.rejection.code, self.rejection.message, self.rejection.details)  # each caller adds to its error
         reasons: Dict[str, List[str]] = {}
         for endpoint in self._addresses.endpoints:
             default = "timed out" if self._addresses.is_known(endpoint) else "its name is not known"

@@ -142,6 +142,8 @@ class _Session(_Task):
         return claim
 
     def may_retry(self, error: ConchError) -> bool:
+        if not self.id:
+            self._discount_opening(error)
         return _is_transient(error) or (not self.id and error.code == "LIMIT_REACHED" and self._may_fill_quota)
 
     def on_link_lost(self) -> None:
@@ -214,9 +216,13 @@ class _Session(_Task):
             self._on_claim_error(_error_of(result["claimError"]))
         # Otherwise the claim is sent by itself with the same sequence number, and gets its result or its cached error.
 
-    def _on_open_error(self, error: ConchError) -> None:
+    def _discount_opening(self, error: ConchError) -> None:
+        """Forget an OpenSession that has had no effect, so that it needs no withdrawal."""
         if error.details.get("definite") and len(self.opening_links) == 1:
             self.opening_links, self.claim_sequence, self.sequence = [], 0, 0
+
+    def _on_open_error(self, error: ConchError) -> None:
+        self._discount_opening(error)
         if not self._may_combine or error.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
             self._fail(error)
             return

@@ -14,7 +14,7 @@ from collections import deque
 from typing import Any, Callable, Dict, Generic, Optional
 
 from ._errors import _log
-from ._events import _T, _complete, _Event, _wait_for
+from ._events import _T, _complete, _Event, _wait_for, _wait_for_cleanup
 from ._green import _green, _unpatched
 
 _EXIT_TIMEOUT = 5.0  # seconds for which a normal exit of the interpreter waits for work in the background
@@ -159,7 +159,7 @@ def _log_in_process(process: int, level: int, message: str, arguments: Any, erro
 async def _wait_for_logs(timeout: float, blocking: bool) -> None:
     last = _workers().logs.last
     if last:
-        await _wait_for((last.done,), timeout, blocking)
+        await _wait_for_cleanup(last.done, timeout, blocking)
 
 
 atexit.register(lambda: _complete(_wait_for_logs(_EXIT_TIMEOUT, blocking=True)))
