@@ -5449,7 +5449,7 @@ class _Subscription(_Task):
 # Watches of keys and of leaders, on the caller's thread. See _events for the rules of such code.
 
 _OnConnection = Optional[Callable[[bool], object]]
-_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
+_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for one value of a key is given the newest one next
 
 
 class _WatchStopped(Exception):
@@ -5466,9 +5466,9 @@ class _Watch:
         self._engine: Optional[_Engine] = None  # that has the subscription; a forked child subscribes again
         self._subscription: Optional[_Subscription] = None
         self._update: Optional[_Update] = None  # that was requested; it outlasts an interrupted wait
-        self._updated_at = 0.0
+        self._yielded_at = 0.0
         self._pending: deque[Optional[bytes]] = deque()  # values that the caller has not got yet
-        self._last: Optional[bytes] = None  # the newest value
+        self._last: Optional[bytes] = None  # that the caller has got
         self._has_value, self._is_connected = False, True
 
     async def async_values(self) -> AsyncGenerator[Optional[str], None]:
@@ -5485,14 +5485,21 @@ class _Watch:
             raise _WatchStopped
         if not self._has_value:
             self._engines.current.check_open()
-        while not self._pending:
-            update = self._request_update()
-            await _wait_for((update, self.closed, self._engines.closed), None, blocking)
-            if self.closed.is_set or self._engines.closed.is_set:
-                raise _WatchStopped
-            if update.is_set:
-                self._accept(update)
-        return _text_of(self._name, self._pending.popleft())
+        is_slow = self._space == "KEYS" and _now() - self._yielded_at > _SLOW_CALLER
+        while True:
+            while not self._pending:
+                update = self._request_update()
+                await _wait_for((update, self.closed, self._engines.closed), None, blocking)
+                if self.closed.is_set or self._engines.closed.is_set:
+                    raise _WatchStopped
+                if update.is_set:
+                    self._accept(update)
+                    is_slow = is_slow and update.was_waiting
+            value = self._pending.popleft()
+            is_skipped = is_slow and bool(self._pending)
+            if not is_skipped and (value != self._last or not self._has_value):
+                self._last, self._has_value, self._yielded_at = value, True, _now()
+                return _text_of(self._name, value)
 
     def _request_update(self) -> _Update:
         engine = self._engines.current
@@ -5509,12 +5516,7 @@ class _Watch:
         if update.error:
             self._subscription = None  # another call of next tries again
             raise update.error
-        is_slow = update.was_waiting and self._space == "KEYS" and _now() - self._updated_at > _SLOW_CALLER
-        for value in update.values[-1:] if is_slow else update.values:
-            if value != self._last or not self._has_value:
-                self._pending.append(value)
-                self._last, self._has_value = value, True
-        self._update, self._updated_at = None, _now()
+        self._pending, self._update = deque(update.values), None
         if update.is_connected != self._is_connected:
             self._is_connected = update.is_connected
             if self._on_connection:
@@ -6053,6 +6055,7 @@ def once(
     zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
               It is a tzinfo, or a name such as "Europe/Rome".
     grace:    the job is reported as late if no run has started this long after its due time.
+              It also limits how long the call waits for an unavailable cluster, by default to at most 10 minutes.
     retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
     attempts: like retry, but with at most this many runs in a period, on all machines together.
 

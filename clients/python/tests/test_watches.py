@@ -67,6 +67,25 @@ def test_a_slow_caller_gets_the_newest_value(relayed, name, values, monkeypatch,
     assert next(values) == "3"
 
 
+def test_the_time_for_each_value_decides_whether_a_caller_is_slow(relayed, name, values, monkeypatch):
+    clock = [conch._watch._now() - TIMEOUT / 4]
+    monkeypatch.setattr(conch._watch, "_now", lambda: clock[0])
+
+    def receive(*burst):
+        put(name, *burst)
+        until(lambda: list(values._watch._subscription._unread)[-1:] == [burst[-1].encode()])
+
+    def next_after(seconds):
+        clock[0] += seconds
+        return next(values)
+
+    receive("1", "2", "3")
+    assert [next_after(0.6 * TIMEOUT) for _ in range(3)] == ["1", "2", "3"]
+    receive("4", "5", "6")
+    assert next_after(0.6 * TIMEOUT) == "4"
+    assert next_after(2 * TIMEOUT) == "6"
+
+
 def test_a_lost_permission_ends_a_watch(relay, values):
     relay.reject("watch", "PERMISSION_DENIED")
     relay.disconnect()

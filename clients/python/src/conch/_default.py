@@ -161,6 +161,7 @@ def once(
     zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
               It is a tzinfo, or a name such as "Europe/Rome".
     grace:    the job is reported as late if no run has started this long after its due time.
+              It also limits how long the call waits for an unavailable cluster, by default to at most 10 minutes.
     retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
     attempts: like retry, but with at most this many runs in a period, on all machines together.
 

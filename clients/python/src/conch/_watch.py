@@ -12,7 +12,7 @@ from ._messages import _text_of, _utf8
 from ._subscription import _Subscription, _Update
 
 _OnConnection = Optional[Callable[[bool], object]]
-_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for the values of a key is given the newest one next
+_SLOW_CALLER = 1.0  # seconds; a caller that takes longer for one value of a key is given the newest one next
 
 
 class _WatchStopped(Exception):
@@ -29,9 +29,9 @@ class _Watch:
         self._engine: Optional[_Engine] = None  # that has the subscription; a forked child subscribes again
         self._subscription: Optional[_Subscription] = None
         self._update: Optional[_Update] = None  # that was requested; it outlasts an interrupted wait
-        self._updated_at = 0.0
+        self._yielded_at = 0.0
         self._pending: deque[Optional[bytes]] = deque()  # values that the caller has not got yet
-        self._last: Optional[bytes] = None  # the newest value
+        self._last: Optional[bytes] = None  # that the caller has got
         self._has_value, self._is_connected = False, True
 
     async def async_values(self) -> AsyncGenerator[Optional[str], None]:
@@ -48,14 +48,21 @@ class _Watch:
             raise _WatchStopped
         if not self._has_value:
             self._engines.current.check_open()
-        while not self._pending:
-            update = self._request_update()
-            await _wait_for((update, self.closed, self._engines.closed), None, blocking)
-            if self.closed.is_set or self._engines.closed.is_set:
-                raise _WatchStopped
-            if update.is_set:
-                self._accept(update)
-        return _text_of(self._name, self._pending.popleft())
+        is_slow = self._space == "KEYS" and _now() - self._yielded_at > _SLOW_CALLER
+        while True:
+            while not self._pending:
+                update = self._request_update()
+                await _wait_for((update, self.closed, self._engines.closed), None, blocking)
+                if self.closed.is_set or self._engines.closed.is_set:
+                    raise _WatchStopped
+                if update.is_set:
+                    self._accept(update)
+                    is_slow = is_slow and update.was_waiting
+            value = self._pending.popleft()
+            is_skipped = is_slow and bool(self._pending)
+            if not is_skipped and (value != self._last or not self._has_value):
+                self._last, self._has_value, self._yielded_at = value, True, _now()
+                return _text_of(self._name, value)
 
     def _request_update(self) -> _Update:
         engine = self._engines.current
@@ -72,12 +79,7 @@ class _Watch:
         if update.error:
             self._subscription = None  # another call of next tries again
             raise update.error
-        is_slow = update.was_waiting and self._space == "KEYS" and _now() - self._updated_at > _SLOW_CALLER
-        for value in update.values[-1:] if is_slow else update.values:
-            if value != self._last or not self._has_value:
-                self._pending.append(value)
-                self._last, self._has_value = value, True
-        self._update, self._updated_at = None, _now()
+        self._pending, self._update = deque(update.values), None
         if update.is_connected != self._is_connected:
             self._is_connected = update.is_connected
             if self._on_connection:
