@@ -20,6 +20,7 @@ await() {
 	done
 }
 
+unset CONCH_{URL,SECRET,CELL,CACERT,CERT,KEY,CREDENTIAL_FILE} # the settings of the user's real cluster
 conch dev --listen 127.0.0.1:0 >"$dir/ready" &
 await grep '^ready ' "$dir/ready"
 export CONCH_ENDPOINTS

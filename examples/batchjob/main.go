@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -57,13 +56,16 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 		do = func() error { return fillInbox(store{*dir}, *files, *orders, *seed, out) }
 	case "run":
 		var r runner
-		endpoints := flags.String("endpoints", cmp.Or(os.Getenv("CONCH_ENDPOINTS"), "127.0.0.1:7654"), "comma-separated cluster endpoints")
+		endpoints := flags.String("endpoints", "", "comma-separated cluster endpoints (default: CONCH_URL or CONCH_ENDPOINTS)")
 		flags.StringVar(&r.name, "name", fmt.Sprintf("pid-%d", os.Getpid()), "name of this runner in the output")
 		flags.DurationVar(&r.ttl, "ttl", 5*time.Second, "session TTL: how long an unresponsive runner keeps the lock")
 		flags.DurationVar(&r.pace, "pace", 0, "minimum processing time per file")
 		flags.BoolVar(&r.withoutLock, "without-lock", false, "run without the lock and fencing tokens, which corrupts the ledger")
 		do = func() error {
-			r.store, r.endpoints, r.out = store{*dir}, strings.Split(*endpoints, ","), out
+			r.store, r.out = store{*dir}, out
+			if *endpoints != "" {
+				r.endpoints = strings.Split(*endpoints, ",")
+			}
 			return r.run(ctx)
 		}
 	case "book":

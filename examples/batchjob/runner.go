@@ -37,7 +37,15 @@ func (r *runner) run(ctx context.Context) error {
 	if r.withoutLock {
 		return r.runUnlocked(ctx)
 	}
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: r.endpoints, Name: "batchjob " + r.name, SessionTTL: r.ttl})
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	cfg.Name, cfg.SessionTTL = "batchjob "+r.name, r.ttl
+	if len(r.endpoints) > 0 {
+		cfg.Endpoints = r.endpoints
+	}
+	client, err := sdk.Dial(ctx, cfg)
 	if err != nil {
 		return err
 	}

@@ -215,6 +215,7 @@ func startCluster(ctx context.Context, binary, dir string) (*cluster.Cluster, er
 			return nil, err
 		}
 	}
+	cluster.UnsetUserSettings()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: dir})
 	if err != nil {
 		return nil, err

@@ -97,8 +97,6 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if endpoints != "" {
 		s.endpoints = strings.Split(endpoints, ",")
-	} else if args[0] == "run" {
-		s.endpoints = []string{"127.0.0.1:7654"}
 	}
 	switch {
 	case flags.NArg() > 0:

@@ -74,7 +74,15 @@ func (w *worker) setUpCoordination(ctx context.Context) (
 			return w.runTick(ctx, conchcron.Run{Due: time.Now().Round(w.every)}) // each worker uses its own clock
 		}, func(context.Context) error { return nil }, nil
 	}
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: w.endpoints, Name: "cronleader " + w.name, SessionTTL: w.ttl})
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	cfg.Name, cfg.SessionTTL = "cronleader "+w.name, w.ttl
+	if len(w.endpoints) > 0 {
+		cfg.Endpoints = w.endpoints
+	}
+	client, err := sdk.Dial(ctx, cfg)
 	if err != nil {
 		return nil, nil, nil, err
 	}

@@ -68,6 +68,7 @@ func (d *demo) setUp(ctx context.Context, title string, args ...string) (err err
 	}
 	d.startTime = time.Now()
 	fmt.Fprintf(d.out, "Conch: %s.\n\n", title)
+	cluster.UnsetUserSettings()
 	d.nodes, err = cluster.New(cluster.Config{Binary: d.conch, Dir: d.dir, Args: args})
 	if err != nil {
 		return err

@@ -122,8 +122,6 @@ func runCommand(ctx context.Context, args []string, in io.Reader, out io.Writer)
 		return fmt.Errorf("%w: --account must not be empty", errUsage)
 	case s.dsn == "" && args[0] != "race":
 		return fmt.Errorf("%w: --dsn is required: an SQLite file or postgres://…", errUsage)
-	case endpoints == "" && args[0] == "write":
-		endpoints = "127.0.0.1:7654"
 	}
 	if endpoints != "" {
 		s.endpoints = strings.Split(endpoints, ",")

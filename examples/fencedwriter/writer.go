@@ -31,7 +31,15 @@ func (w *writer) run(ctx context.Context) error {
 		return err
 	}
 	defer db.Close()
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: w.endpoints, Name: "fencedwriter " + w.name})
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	cfg.Name = "fencedwriter " + w.name
+	if len(w.endpoints) > 0 {
+		cfg.Endpoints = w.endpoints
+	}
+	client, err := sdk.Dial(ctx, cfg)
 	if err != nil {
 		return err
 	}

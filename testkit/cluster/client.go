@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"os"
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
@@ -22,6 +23,14 @@ func (c *Cluster) UseCredentials(secure *tls.Config, credentialFile string) {
 	c.tls, c.credentialFile = secure, credentialFile
 	c.mu.Unlock()
 	c.Disconnect()
+}
+
+// UnsetUserSettings removes the settings of the user's real cluster from this process's environment. An example calls it before it
+// starts a temporary cluster, so that neither the nodes nor their clients get those settings.
+func UnsetUserSettings() {
+	for _, name := range []string{"URL", "SECRET", "CELL", "CACERT", "CERT", "KEY", "CREDENTIAL_FILE"} {
+		_ = os.Unsetenv("CONCH_" + name) // the name is valid
+	}
 }
 
 // Dial connects a client, by default to all nodes. The session of Do and Lead has a long TTL, unless cfg sets a TTL.
