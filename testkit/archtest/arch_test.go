@@ -34,6 +34,7 @@ var direction = []struct {
 	{"internal/shardworker", []string{"sdk", "internal/shardplan"}, "the Go client and the command line share one worker"},
 	{"internal/cron", nil, "it knows only the calendar"},
 	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
+	{"internal/advice", nil, "conch status and the web UI give the same advice"},
 	{"internal/health", []string{"api"}, "servers and clients share the definition of health"},
 	{"internal/record", nil, "it is the spelling of bytes that everything durable shares"},
 	{"sessions", []string{"internal/record"}, "sessions know of nothing that is held in them"},
@@ -80,7 +81,7 @@ var direction = []struct {
 		"api", "internal/record", "sessions", "locks", "elections", "coordinator/rbac", "internal/accesstoken",
 		"internal/password", "coordinator/...", "raftnode/...", "internal/caughtup",
 		"internal/health", "internal/jobrecord", "coordinator/lineage", "internal/shardplan", "internal/termreason", "internal/wire",
-		"internal/issuerprobe", "internal/physicalmemory",
+		"internal/issuerprobe", "internal/physicalmemory", "internal/advice",
 	},
 		"the server must not lean on its own client, nor on the command line"},
 	{"testkit/cost", nil, "it is for tests, and no package that is tested may come with it"},
@@ -170,7 +171,7 @@ func commandImports(own ...string) []string {
 		"frontend/disabled", "raftnode/...", "locks", "sessions", "internal/record", "coordinator/rbac", "internal/accesstoken",
 		"internal/password", "internal/failover",
 		"internal/health", "internal/issuerprobe", "internal/jobrecord", "coordinator/lineage", "internal/pagetimer", "internal/shardplan",
-		"internal/physicalmemory", "internal/shardworker", "internal/termreason", "testkit/cluster/...")
+		"internal/advice", "internal/physicalmemory", "internal/shardworker", "internal/termreason", "testkit/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.

@@ -26,38 +26,27 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 		t.addLine("to list the file's errors, on that host:")
 		t.addLine("  conch cron --check FILE")
 	}
-	if s.LacksReplica(j.Now) {
-		t.addLine("the job has no live replica: start conch cron with its line or, if the job is retired, remove it")
+	advice := s.Advise(j.Now, j.Running)
+	if advice.StartReplica != "" {
+		t.addLine("the job has no live replica: %s", advice.StartReplica)
 		t.addLine("  %s", j.removeCommand())
 	}
-	if s.Coverage.Disagrees {
-		t.addLine("the job %s: give all replicas the same crontab", s.DescribeCoverage(j.Now))
+	if advice.AlignReplicas != "" {
+		t.addLine("the job %s: %s", s.DescribeCoverage(j.Now), advice.AlignReplicas)
 	}
 	if s.IsPausedTooLong(j.Now) {
 		t.addLine("to end the pause:")
 		t.addLine("  %s", j.resumeCommand())
 	}
-	if state != jobrecord.StateWarning || isFailing || !s.SkippedDue(j.Now).IsZero() {
-		t.addRunSteps(j, s)
+	if advice.Run != "" {
+		t.addLine("%s", Escape(advice.Run))
 	}
-}
-
-// addRunSteps says how a job gets the successful run that it lacks.
-func (t *textReport) addRunSteps(j *Job, s *jobrecord.Summary) {
-	switch last := j.Last(); {
-	case j.Running && s.IsOverdue(j.Now) && last.Under == "":
-		t.addLine("a run is in progress on %s, and the next run waits for it: wait for its result or, if it hangs, stop it", Escape(last.Host))
+	if advice.ShouldStop {
 		t.addLine("  %s", j.StopCommand())
-		return
-	case j.Running:
-		t.addLine("a run is in progress on %s: wait for its result", Escape(last.Host))
-		return
-	case s.IsOverdue(j.Now):
-		t.addLine("no machine has started the job in time: check that its scheduler is running and can reach the cluster")
-	case s.IsFailing(false) && last.Attempt < last.MaxAttempts && j.Now.Before(last.End) && !j.Paused(j.Now):
-		t.addLine("that was attempt %d of %d, so a retry may still follow", last.Attempt, last.MaxAttempts)
 	}
-	t.addRerunCommand(j, s.Cron != "")
+	if advice.ShouldRun {
+		t.addRerunCommand(j, s.Cron != "")
+	}
 }
 
 func (j *Job) resumeCommand() string {

@@ -6,15 +6,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/advice"
 	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
-
-// renewCertsCommand is the command that certificate warnings suggest. If run on a node, the command explains where to run it
-// instead.
-const renewCertsCommand = "conch certs renew --dir DIR"
 
 // HasClusterWarnings reports whether a status has a warning about the cluster itself. Warnings about holds, sessions, elections and
 // jobs concern the cluster's clients.
@@ -28,14 +25,8 @@ func (p *Printer) HasClusterWarnings(s sdk.Status) bool {
 // Warnings returns one sentence for each problem in a status, except for failed jobs and unsafe settings.
 func (p *Printer) Warnings(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
-	switch away := votersBlockingQuorum(s); {
-	case len(away) == 0:
-	case slices.ContainsFunc(s.Looks, isCertificateDamage):
-		add("quorum lost, no leader: no contact with %s; correct the certificates first, and then start any node that is down",
-			Escape(strings.Join(away, ", ")))
-	default:
-		add("quorum lost, no leader: start %s; the responding node may only be cut off, so check that no other node has a leader; "+
-			"if none has, and their data is permanently lost, see conch members recover --help --long", Escape(strings.Join(away, ", ")))
+	if text := adviceCell(s).QuorumLoss(); text != "" {
+		add("%s", Escape(text))
 	}
 	for _, w := range append(p.describeLooks(s, s.Looks), p.describeAccessWarnings(s)...) {
 		list = append(list, w.Text)
@@ -70,24 +61,13 @@ func isCertificateDamage(l sdk.Look) bool {
 	return l.What == health.KindDamage && strings.Contains(l.Text, health.UnusableCertificates(l.Name))
 }
 
-// votersBlockingQuorum returns the unreachable voters if the cell has no leader and the remaining voters are no quorum.
-// Otherwise it returns nil.
-func votersBlockingQuorum(s sdk.Status) (away []string) {
-	voters := 0
+// adviceCell returns the part of a status on which the advice depends.
+func adviceCell(s sdk.Status) advice.Cell {
+	c := advice.Cell{HasLeader: s.Leader != "", HasUnusableCertificates: slices.ContainsFunc(s.Looks, isCertificateDamage)}
 	for _, n := range s.Nodes {
-		if n.Learner {
-			continue
-		}
-		voters++
-		if n.Role == "unknown" {
-			away = append(away, n.Name)
-		}
+		c.Nodes = append(c.Nodes, advice.Node{Name: n.Name, Role: n.Role, IsLearner: n.Learner})
 	}
-	if s.Leader != "" || 2*(voters-len(away)) > voters {
-		return nil
-	}
-	slices.Sort(away)
-	return away
+	return c
 }
 
 // describeWarning formats a warning that a node has reported.
@@ -103,27 +83,20 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 	if l.Host != "" {
 		host = Escape(l.Host)
 	}
+	hint := adviceCell(s).ForWarning(l.What, l.Name, l.Spare)
 	switch l.What {
 	case "node":
-		if s.Leader == "" {
-			return name + ": " + describeHealth(n)
-		}
-		if l.Spare == 0 {
-			return fmt.Sprintf("%s: %s; one more failure would lose quorum", name, describeHealth(n))
-		}
-		return fmt.Sprintf("%s: %s; the cluster tolerates the loss of %s", name, describeHealth(n), Count(l.Spare, "more node"))
+		return strings.TrimSuffix(fmt.Sprintf("%s: %s; %s", name, describeHealth(n), hint), "; ")
 	case "differs":
-		return fmt.Sprintf("the data of %s DIFFERS from the majority at log index %d: empty its data directory, start it, and run: %s",
-			name, n.DiffersIndex, shellcmd.Format("conch members replace %s", l.Name))
+		return fmt.Sprintf("the data of %s DIFFERS from the majority at log index %d: %s", name, n.DiffersIndex, hint)
 	case "disk":
-		return fmt.Sprintf("%s is low on disk space (%s free): writes fail when the disk is full", name, Bytes(n.DiskFreeBytes))
+		return fmt.Sprintf("%s is low on disk space (%s free): %s", name, Bytes(n.DiskFreeBytes), hint)
 	case "memory":
-		return fmt.Sprintf("%s is LOW ON MEMORY (needs %s of %s): the cluster rejects requests that add data",
-			name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes))
+		return fmt.Sprintf("%s is LOW ON MEMORY (needs %s of %s): %s", name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes), hint)
 	case "quota":
-		return "the data is close to the quota, at which new locks are rejected: delete data, or raise it with conch settings --quota SIZE"
+		return "the data is close to the quota, at which new locks are rejected: " + hint
 	case "clock":
-		return fmt.Sprintf("clock skew on %s: the times that this node reports are wrong", name)
+		return fmt.Sprintf("clock skew on %s: %s", name, hint)
 	case "certificate":
 		return p.describeCertificateWarning(l)
 	case "held":
@@ -140,27 +113,24 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		}
 		return text
 	case "lost":
-		if l.Text != "" {
-			return Escape(l.Text)
-		}
 		text := "election " + name + " has no leader"
 		if l.Since != nil {
 			text = "election " + name + " has had no leader for " + p.formatElapsed(l.Since)
 		}
-		return text + ", and has no candidates; if it is retired, run " + shellcmd.Format("conch elections rm %s", l.Name)
+		return text + ", and has no candidates; " + hint
 	}
 	return strings.TrimSpace(Escape(l.What) + " " + name)
 }
 
 func (p *Printer) describeCertificateWarning(l sdk.Look) string {
 	if l.Ends == nil {
-		return fmt.Sprintf("the certificate of %s expires: %s", Escape(l.Name), renewCertsCommand)
+		return fmt.Sprintf("the certificate of %s expires: %s", Escape(l.Name), advice.RenewCertificates)
 	}
 	state := "expires soon, at"
 	if !l.Ends.After(p.Now()) {
 		state = "HAS EXPIRED at"
 	}
-	return fmt.Sprintf("the certificate of %s %s %s: %s", Escape(l.Name), state, p.FormatTime(*l.Ends), renewCertsCommand)
+	return fmt.Sprintf("the certificate of %s %s %s: %s", Escape(l.Name), state, p.FormatTime(*l.Ends), advice.RenewCertificates)
 }
 
 // formatElapsed formats the time that has passed since t.
