@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -276,20 +275,6 @@ func (c *catalog) walkSessions(from string, f func(name, next string) bool) {
 		if len(some) == 0 {
 			return
 		}
-	}
-}
-
-// searchText builds the text that a search matches against: lower-case lines, with labels as key=value.
-type searchText struct{ strings.Builder }
-
-func (t *searchText) add(s string) {
-	t.WriteString(strings.ToLower(s))
-	t.WriteByte('\n')
-}
-
-func (t *searchText) addLabels(list sessions.Labels) {
-	for _, l := range list {
-		t.add(l.Key + "=" + l.Value)
 	}
 }
 

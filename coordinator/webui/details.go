@@ -15,6 +15,8 @@ type lockDetails struct {
 	lockRow
 	Found    bool `json:"found"` // the lock has a holder, a stopping holder or a waiter
 	MayBreak bool `json:"may"`   // the viewer may break the lock
+
+	FirstWaiter *waiterRow `json:"waiter,omitempty"` // on every page of the queue
 }
 
 // electionDetails is the header of an election's detail view.
@@ -38,7 +40,8 @@ func (p *UI) addLock(f *frame, t *tab) {
 	row, found := c.lockRow(string(name))
 	row.Name = string(name)
 	may := t.mayPerform(BreakLock, string(name))
-	f.objects["lock"] = lockDetails{row, found, may}
+	details := lockDetails{lockRow: row, Found: found, MayBreak: may}
+	f.objects["lock"] = details
 	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
 	f.tables["holders"], f.tables["queue"] = holders, queue
 	f.tables["stopping"] = &table{}
@@ -48,8 +51,8 @@ func (p *UI) addLock(f *frame, t *tab) {
 	l := c.m.Locks().Get(name)
 	f.tables["stopping"] = c.stoppingTable(name, l.Lost(), q.Rows)
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
-		r := c.holderRow(name, h, item)
-		r.MayBreak, r.Identity, r.Waits = may, c.sessionOwner(t, h), c.holderWaits(t, h)
+		r := c.holderRow(h, item)
+		r.MayBreak, r.Identity, r.Waits, r.OtherLocks = may, c.sessionOwner(t, h), c.holderWaits(t, h), t.otherLocks(h, name)
 		holders.add(strconv.FormatUint(uint64(h.Token), 10), r)
 		return len(holders.keys) < q.Rows
 	})
@@ -57,15 +60,24 @@ func (p *UI) addLock(f *frame, t *tab) {
 		queue.firstRow = max(0, queue.total-1) / q.Rows * q.Rows
 	}
 	place := 0
-	l.Waiters(func(w *locks.Claim, _ locks.Item) bool {
+	l.Waiters(func(w *locks.Claim, item locks.Item) bool {
 		place++
+		if place == 1 {
+			details.FirstWaiter = new(c.lockWaiterRow(t, w, item))
+			f.objects["lock"] = details
+		}
 		if place > queue.firstRow {
-			r := c.waiterRow(w)
-			r.Identity = c.sessionOwner(t, w)
-			queue.add(claimKey(w), r)
+			queue.add(claimKey(w), c.lockWaiterRow(t, w, item))
 		}
 		return len(queue.keys) < q.Rows
 	})
+}
+
+// lockWaiterRow describes a claim in the queue of the lock that item names.
+func (c *catalog) lockWaiterRow(t *tab, w *locks.Claim, item locks.Item) waiterRow {
+	r := c.waiterRow(t, w)
+	r.Mode, r.Permits, r.OtherLocks, r.Any = item.Mode.String(), item.Permits, t.otherLocks(w, item.Name), w.Any()
+	return r
 }
 
 func claimKey(c *locks.Claim) string {
@@ -83,8 +95,8 @@ func (p *UI) addElection(f *frame, t *tab) {
 	f.tables["stopping"] = c.stoppingTable(locks.Name(name), c.lostLeaders(name), t.request.Rows)
 	v, _ := c.m.Election(locks.Name(name), t.request.Rows)
 	for _, s := range v.Standing {
-		r := c.waiterRow(s.Claim)
-		r.Identity = c.sessionOwner(t, s.Claim)
+		r := c.waiterRow(t, s.Claim)
+		r.Value, r.Priority = valueText(s.Value), s.Priority
 		queue.add(claimKey(s.Claim), r)
 	}
 }
@@ -97,8 +109,8 @@ func (p *UI) addSession(f *frame, t *tab) {
 		fact.sessionRow, fact.Found = c.sessionRow(SessionName(n))
 		fact.MayEnd, fact.AllLabels, fact.Identity = t.mayPerform(EndSession, sessionText(n)), allLabels(s.Labels), s.Owner()
 		claims.total = fact.Claims
-		for i, h := range c.claimsOf(n, t.request.Rows) {
-			claims.add(strconv.Itoa(i), h)
+		for _, h := range c.claimsOf(n, t.request.Rows) {
+			claims.add(h.key, h)
 		}
 	}
 	f.objects["session"], f.tables["claims"] = fact, claims

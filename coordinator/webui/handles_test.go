@@ -42,7 +42,7 @@ func TestLockRowsShowExpiryTimeOfLockHeldThroughHandle(t *testing.T) {
 	c := s.ensureCatalog()
 	for name, want := range map[locks.Name]int64{"deploy": c.wallMillis(c.m.Now()) + 60_000, "backup": 0} {
 		row, _ := c.lockRow(string(name))
-		holder := c.holderRow(name, c.m.Locks().Get(name).Holder(), locks.Item{})
+		holder := c.holderRow(c.m.Locks().Get(name).Holder(), locks.Item{})
 		if row.HandleExpiry != want || holder.HandleExpiry != want {
 			t.Errorf("lock %s has HandleExpiry = %d in the lock list and %d in its holder row, want %d in both",
 				name, row.HandleExpiry, holder.HandleExpiry, want)

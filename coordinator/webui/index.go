@@ -67,20 +67,12 @@ func compareTimes(a, b int64) int { return cmp.Compare(uint64(a)-1, uint64(b)-1)
 // Key identifies a list.
 type Key struct {
 	Order  Order
-	Search string // lower-case words that must all occur in an object's searchable text; empty matches all
+	Search string // lower-case words that an object must all match, see searchTerm; empty matches all
 	Host   string // the exact value of the host label of one of the object's claims or sessions; empty matches all
 	Among  *Among // the objects that the viewer may see; nil means all
 }
 
 func (k Key) hasFilter() bool { return k.Search != "" || k.Host != "" }
-
-// searchTerms returns the strings that an object's searchable text must contain. Each label is one line of that text.
-func (k Key) searchTerms() []string {
-	if k.Host == "" {
-		return strings.Fields(k.Search)
-	}
-	return append(strings.Fields(k.Search), "\nhost="+strings.ToLower(k.Host)+"\n")
-}
 
 // Among is a filter on object names. Filters are compared by pointer, so each filter gets its own lists.
 type Among struct{ Has func(name string) bool }
@@ -111,7 +103,7 @@ func (r *sortedIndex) Full() bool { return len(r.entries) >= r.limit }
 
 // List has the objects that match a search, in one order.
 type List struct {
-	searchTerms []string
+	searchTerms []searchTerm
 	nameFilter  *Among
 	tree        entryTree
 	partial     bool // the list may still lack objects that existed before it was created
@@ -203,8 +195,8 @@ func (r *sortedIndex) Remove(name string) {
 }
 
 func (l *List) matches(text string) bool {
-	for _, w := range l.searchTerms {
-		if !strings.Contains(text, w) {
+	for _, term := range l.searchTerms {
+		if !term.matches(text) {
 			return false
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -20,6 +22,7 @@ type pauseRequest struct {
 	Resume    bool   `json:"resume"`
 	ForMillis int64  `json:"for"` // 0 for a pause without an end
 	Reason    string `json:"reason"`
+	PauseID   string `json:"pause"` // the pause that the user has chosen to end; see pauseID
 }
 
 // pausePlan is the new value of a job's key. The value may be written only while the key has ModRevision.
@@ -27,6 +30,17 @@ type pausePlan struct {
 	Key         []byte `json:"key"`
 	Value       []byte `json:"value"`
 	ModRevision jsonID `json:"modRevision"`
+	PauseID     string `json:"pause"` // the pause that the value starts; empty if the value ends a pause
+}
+
+// pauseID identifies a job's active pause, or returns "". A pause that replaces another keeps its start, so the ID covers all fields.
+func pauseID(r *jobrecord.Record, now time.Time) string {
+	if !r.Paused(now) {
+		return ""
+	}
+	p, text := r.Pause, r.Pause.User+"\n"+r.Pause.Reason
+	text = text[:min(len(text), maxTextBytes)] // A job's summary has at least this much.
+	return fmt.Sprintf("%d-%d-%x", p.From.UnixMilli(), p.Until.UnixMilli(), crc32.ChecksumIEEE([]byte(text)))
 }
 
 // servePausePlan responds with a pausePlan, and changes nothing. The browser writes the record with the transaction that the CLI uses, so
@@ -54,7 +68,7 @@ func (p *UI) servePausePlan(w http.ResponseWriter, r *http.Request) {
 	stored, err := p.cfg.Jobs.ReadRecord(r.Context(), q.Name)
 	var value []byte
 	if err == nil {
-		value, err = q.apply(stored, cmp.Or(p.cfg.Who(r), "the web UI"))
+		value, err = q.apply(&stored, cmp.Or(p.cfg.Who(r), "the web UI"))
 	}
 	switch {
 	case errors.Is(err, jobindex.ErrBusy):
@@ -62,7 +76,7 @@ func (p *UI) servePausePlan(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		reject(http.StatusBadRequest, api.Code_INVALID_ARGUMENT, err.Error())
 	default:
-		respond(http.StatusOK, pausePlan{[]byte(key), value, jsonID(stored.ModRevision)})
+		respond(http.StatusOK, pausePlan{[]byte(key), value, jsonID(stored.ModRevision), pauseID(&stored.Record, stored.Now)})
 	}
 }
 
@@ -76,13 +90,15 @@ func (q *pauseRequest) check() error {
 	return bounds.CheckName(q.Name)
 }
 
-// apply returns the encoded record after the requested change.
-func (q *pauseRequest) apply(s jobindex.StoredRecord, user string) ([]byte, error) {
+// apply makes the requested change, and returns the encoded record. It never ends or replaces a pause that the user has not seen.
+func (q *pauseRequest) apply(s *jobindex.StoredRecord, user string) ([]byte, error) {
 	switch {
 	case !jobrecord.IsJob(&s.Record):
 		return nil, errors.New("the job no longer exists")
 	case q.Resume && !s.Paused(s.Now):
 		return nil, errors.New("the job is not paused")
+	case s.Paused(s.Now) && (!q.Resume || q.PauseID != pauseID(&s.Record, s.Now)):
+		return nil, errors.New(strings.TrimSuffix("the job has been paused meanwhile by "+s.Pause.User+": "+s.Pause.Reason, ": "))
 	case q.Resume:
 		jobrecord.EndPause(&s.Record, s.Now)
 	default:

@@ -35,6 +35,12 @@ type jobRow struct {
 	Failing bool   `json:"failing,omitempty"` // the last finished run has failed, even if the job is paused or retrying
 	Overdue int    `json:"overdue,omitempty"` // the periods missed since the last run or pause, which MissedPeriods omits
 	Recent  string `json:"recent,omitempty"`  // see [jobrecord.Summary.RecentOutcomes]
+	Skipped int    `json:"skipped,omitempty"` // see [jobrecord.Summary.CountPaused]
+
+	NextAttempt int64    `json:"retry,omitempty"`
+	Advice      []string `json:"advice,omitempty"` // the texts of [jobrecord.Advice]
+	ShouldStop  bool     `json:"shouldStop,omitempty"`
+	IsDeserted  bool     `json:"deserted,omitempty"` // the job has had listed replicas, and all of them are gone
 }
 
 // jobRunRow is one run of a job. Times are Unix milliseconds.
@@ -49,6 +55,7 @@ type jobRunRow struct {
 	Attempt     int    `json:"attempt,omitempty"`
 	MaxAttempts int    `json:"attempts,omitempty"`
 	Missed      int    `json:"missed,omitempty"`   // periods without a run before this run
+	Paused      int    `json:"paused,omitempty"`   // further periods before this run, which a pause has skipped
 	Stderr      string `json:"stderr,omitempty"`   // only in the view of one job
 	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
 	// Stopped says who has stopped the run and why; see [jobrecord.DescribeStop]. Only the view of one job has it.
@@ -77,19 +84,28 @@ func jobReplicaTable(replicas []jobrecord.Replica) table {
 
 // jobPauseRow is an active pause. Times are Unix milliseconds.
 type jobPauseRow struct {
+	ID     string `json:"id"` // see pauseID
 	From   int64  `json:"from"`
 	Until  int64  `json:"until,omitempty"` // 0 if the pause has no end
 	User   string `json:"user,omitempty"`
 	Reason string `json:"reason,omitempty"`
 }
 
-func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
+func newJobRow(j jobindex.Job, now time.Time, periods periodCounts) jobRow {
 	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
 	row.State = j.State(now).String()
 	if row.Invalid {
 		return row
 	}
-	row.Failing, row.Overdue, row.Recent = j.IsFailing(j.Running), overdue, j.RecentOutcomes(j.Running, overdue)
+	row.Failing, row.Overdue, row.Skipped = j.IsFailing(j.Running), periods.overdue, periods.paused
+	row.Recent = j.RecentOutcomes(j.Running, periods.overdue, periods.paused)
+	advice := j.Advise(now, j.Running)
+	row.Advice = []string{advice.StartReplica, advice.AlignReplicas, advice.Run}
+	row.Advice = slices.DeleteFunc(row.Advice, func(text string) bool { return text == "" })
+	row.ShouldStop, row.IsDeserted = advice.ShouldStop, j.Coverage.IsEmpty && jobrecord.WasListed(&j.Record)
+	if at, ok := j.NextAttempt(now, j.Running); ok {
+		row.NextAttempt = at.UnixMilli()
+	}
 	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
 	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
 	if j.DeclaredSince.IsZero() {
@@ -103,6 +119,7 @@ func newJobRow(j jobindex.Job, now time.Time, overdue int) jobRow {
 	if j.Paused(now) {
 		pause := j.Pause
 		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
+		row.Pause.ID = pauseID(&j.Record, now)
 		if pause.Indefinite() {
 			row.NextDue, row.Pause.Until = 0, 0
 		}
@@ -146,7 +163,7 @@ func jobRunTable(runs []jobrecord.Run, j jobindex.Job) (result table) {
 func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
 	row := jobRunRow{
 		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
-		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed, Stopped: jobrecord.DescribeStop(run),
+		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed, Paused: run.Paused, Stopped: jobrecord.DescribeStop(run),
 	}
 	if run.Under == "" {
 		row.Token = jsonID(run.Token)

@@ -40,7 +40,7 @@ type jobsState struct {
 
 	jobs    table
 	counts  map[string]int          // the jobs that match the search, by the name of a filter, and under "all"
-	overdue map[string]overdueCount // by name, for the rows of jobs
+	periods map[string]periodCounts // by name, for the rows of jobs
 	notice  string                  // says which jobs a limit has left out
 	runs    table                   // only in the view of one job
 	runsOf  jobindex.Job
@@ -48,11 +48,12 @@ type jobsState struct {
 	replicas table // only in the view of one job
 }
 
-// overdueCount caches [jobrecord.Summary.CountOverdue]. For a cron expression, the count changes only at a full minute.
-type overdueCount struct {
-	summary *jobrecord.Summary
-	minute  time.Time
-	periods int
+// periodCounts caches [jobrecord.Summary.CountOverdue] and [jobrecord.Summary.CountPaused]. For a cron expression, the counts change only
+// at a full minute.
+type periodCounts struct {
+	summary         *jobrecord.Summary
+	minute          time.Time
+	overdue, paused int
 }
 
 // updateJobs keeps a tab's jobs up to date. It must not be called on the event loop.
@@ -138,10 +139,10 @@ func (s *jobsState) setList(snapshot *jobindex.Snapshot, q *Request) {
 	}
 	s.jobs, s.counts, s.notice = table{total: len(jobs), firstRow: first}, counts, ""
 	jobs = jobs[first:min(len(jobs), first+rows)]
-	s.countOverdue(jobs, snapshot.Now)
+	s.countPeriods(jobs, snapshot.Now)
 	seen := map[string]bool{} // Names that are not UTF-8 may look alike, and the keys of rows must differ.
 	for _, j := range jobs {
-		if row := newJobRow(*j, snapshot.Now, s.overdue[j.Name].periods); !seen[row.Name] {
+		if row := newJobRow(*j, snapshot.Now, s.periods[j.Name]); !seen[row.Name] {
 			seen[row.Name] = true
 			s.jobs.add(row.Name, row)
 		}
@@ -154,19 +155,19 @@ func (s *jobsState) setList(snapshot *jobindex.Snapshot, q *Request) {
 	}
 }
 
-// countOverdue updates the counts of the listed jobs, and drops the other counts.
-func (s *jobsState) countOverdue(jobs []*jobindex.Job, now time.Time) {
-	counts, minute, start := map[string]overdueCount{}, now.Truncate(time.Minute), time.Now()
+// countPeriods updates the counts of the listed jobs, and drops the other counts.
+func (s *jobsState) countPeriods(jobs []*jobindex.Job, now time.Time) {
+	counts, minute, start := map[string]periodCounts{}, now.Truncate(time.Minute), time.Now()
 	for _, j := range jobs {
-		if j.Invalid != nil || !now.After(j.NextPeriod) {
+		if j.Invalid != nil || (j.Pause == nil && !now.After(j.NextPeriod)) {
 			continue
 		}
-		count := s.overdue[j.Name]
+		count := s.periods[j.Name]
 		isCurrent := count.summary == j.Summary && count.minute.Equal(minute)
 		if j.Cron == "" || (!isCurrent && time.Since(start) < maxOverdueCountTime) {
-			count = overdueCount{j.Summary, minute, j.CountOverdue(now)}
+			count = periodCounts{j.Summary, minute, j.CountOverdue(now), j.CountPaused(now)}
 		}
 		counts[j.Name] = count
 	}
-	s.overdue = counts
+	s.periods = counts
 }

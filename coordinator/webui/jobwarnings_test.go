@@ -105,7 +105,7 @@ func TestJobTableShowsRequestedPageOfJobsThatMatchSearch(t *testing.T) {
 				c.request.Search, c.request.First, got, c.want)
 		}
 	}
-	row := newJobRow(s.Jobs[1199], s.Now, 0)
+	row := newJobRow(s.Jobs[1199], s.Now, periodCounts{})
 	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
 	if want := "failed with exit code 3"; row.Problem != want {
 		t.Errorf("the problem of the failed job is %q, want %q", row.Problem, want)

@@ -103,8 +103,7 @@ func (c *catalog) readKeyLock(name string) (e Entry, text func() string, ok bool
 	}
 	return Entry{Name: name, Waiting: r.Waiting}, func() string {
 		t := searchText{}
-		t.add(name)
-		t.add(r.Value)
+		t.add(name + " " + r.Value)
 		return t.String()
 	}, true
 }

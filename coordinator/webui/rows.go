@@ -148,19 +148,26 @@ type waitRow struct {
 // holderWaits returns the pending claims of a holder, without the lock names that the viewer may not see.
 func (c *catalog) holderWaits(t *tab, holder *locks.Claim) (rows []waitRow) {
 	for _, w := range c.m.Locks().Awaited(holder, maxListedClaims) {
-		r := waitRow{Any: w.Any(), Since: w.Queued, Nested: w.Under}
-		for _, n := range w.Names(nil) {
-			if part := t.request.visiblePart; part != nil && !part.Locks.Has(string(n)) {
-				n = ""
-			}
-			r.Names = append(r.Names, string(n))
-		}
-		rows = append(rows, r)
+		rows = append(rows, waitRow{Names: t.otherLocks(w.Claim, ""), Any: w.Any(), Since: w.Queued, Nested: w.Under})
 	}
 	return rows
 }
 
-// waiterRow is a claim in the queue of a lock.
+// otherLocks returns the names of a claim's locks, except one. A lock that the viewer may not see has an empty name.
+func (t *tab) otherLocks(claim *locks.Claim, except locks.Name) (names []string) {
+	for _, n := range claim.Names(nil) {
+		switch part := t.request.visiblePart; {
+		case n == except:
+		case part != nil && !part.Locks.Has(string(n)):
+			names = append(names, "")
+		default:
+			names = append(names, string(n))
+		}
+	}
+	return names
+}
+
+// waiterRow is a claim in the queue of a lock or election.
 type waiterRow struct {
 	Session  jsonID    `json:"session"`
 	Sequence jsonID    `json:"sequence"`
@@ -168,6 +175,14 @@ type waiterRow struct {
 	Labels   allLabels `json:"labels"`
 	Deadline int64     `json:"deadline,omitempty"` // when the waiter times out
 	Identity string    `json:"identity,omitempty"` // the identity that opened the session
+
+	Mode       string   `json:"mode,omitempty"` // this field and the next three are set only for a lock
+	Permits    uint32   `json:"permits,omitempty"`
+	OtherLocks []string `json:"with,omitempty"` // the claim's other locks; see tab.otherLocks
+	Any        bool     `json:"any,omitempty"`  // any one of the locks satisfies the claim
+
+	Value    string `json:"value,omitempty"` // this field and the next are set only for an election
+	Priority int    `json:"priority,omitempty"`
 }
 
 // sessionOwner returns the identity that opened a claim's session, or "" if the viewer may not see the session.
@@ -178,7 +193,7 @@ func (c *catalog) sessionOwner(t *tab, claim *locks.Claim) string {
 	return ""
 }
 
-func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) holderRow {
+func (c *catalog) holderRow(h *locks.Claim, item locks.Item) holderRow {
 	r := holderRow{
 		Session:       jsonID(h.ID.Session),
 		Token:         jsonID(h.Token),
@@ -198,11 +213,6 @@ func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) ho
 	if h.Deadline != 0 {
 		r.MaxHoldUntil = c.wallMillis(h.Deadline)
 	}
-	for _, other := range h.Names(nil) {
-		if other != name {
-			r.OtherLocks = append(r.OtherLocks, string(other))
-		}
-	}
 	return r
 }
 
@@ -215,8 +225,9 @@ func (c *catalog) handleExpiry(h *locks.Claim) int64 {
 	return c.wallMillis(min(s.Deadline, cmp.Or(h.Deadline, s.Deadline)))
 }
 
-func (c *catalog) waiterRow(w *locks.Claim) waiterRow {
+func (c *catalog) waiterRow(t *tab, w *locks.Claim) waiterRow {
 	r := waiterRow{Session: jsonID(w.ID.Session), Sequence: jsonID(w.ID.Sequence), Since: w.Queued, Labels: allLabels(c.labelsOf(w))}
+	r.Identity = c.sessionOwner(t, w)
 	if w.Deadline != 0 {
 		r.Deadline = c.wallMillis(w.Deadline)
 	}
@@ -243,8 +254,10 @@ type electionRow struct {
 }
 
 type candidate struct {
-	Session jsonID      `json:"session"`
-	Labels  briefLabels `json:"labels"`
+	Session  jsonID      `json:"session"`
+	Labels   briefLabels `json:"labels"`
+	Value    string      `json:"value,omitempty"`
+	Priority int         `json:"priority,omitempty"`
 }
 
 // maxCandidates is how many waiting candidates a list shows for each election.
@@ -274,7 +287,7 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		}
 	}
 	for _, s := range v.Standing {
-		r.Candidates = append(r.Candidates, candidate{jsonID(s.ID.Session), briefLabels(s.Labels)})
+		r.Candidates = append(r.Candidates, candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority})
 	}
 	return r, true
 }
@@ -293,8 +306,9 @@ type sessionRow struct {
 	Labels       briefLabels `json:"labels"`
 	TTL          int64       `json:"ttl"` // in milliseconds
 	Expiry       int64       `json:"ends,omitempty"`
-	OldestClaims []claimRow  `json:"has,omitempty"` // at most maxListedClaims, the oldest first
-	Claims       int         `json:"claims"`        // number of locks and elections that the session holds or waits for
+	HandleExpiry int64       `json:"expires,omitempty"` // set only for the session of a lock handle
+	OldestClaims []claimRow  `json:"has,omitempty"`     // at most maxListedClaims, the oldest first
+	Claims       int         `json:"claims"`            // number of locks and elections that the session holds or waits for
 	Keys         int         `json:"keys,omitempty"`
 	MayEnd       bool        `json:"may"` // the viewer may end the session
 }
@@ -304,6 +318,8 @@ type claimRow struct {
 	Name  string `json:"name"`
 	Since int64  `json:"since"`
 	Token jsonID `json:"token,omitempty"`
+
+	key string // identifies the row among the session's claims
 }
 
 // maxListedClaims is how many claims a list shows for each session or holder.
@@ -318,6 +334,9 @@ func (c *catalog) sessionRow(name string) (r sessionRow, ok bool) {
 		ID: jsonID(s.ID), Labels: briefLabels(c.labelsOfSession(s)), TTL: int64(s.TTL / sessions.Millisecond), Expiry: c.expiryIfSilent(s),
 		Claims: c.m.Locks().Items(s.ID) + c.m.Elections().Items(s.ID), Keys: c.m.Store().OwnedKeys(uint64(s.ID)),
 	}
+	if s.Detached() {
+		r.HandleExpiry = c.wallMillis(s.Deadline)
+	}
 	r.OldestClaims = c.claimsOf(s.ID, maxListedClaims)
 	return r, true
 }
@@ -325,9 +344,9 @@ func (c *catalog) sessionRow(name string) (r sessionRow, ok bool) {
 // claimsOf returns up to limit of a session's oldest claims, locks before elections.
 func (c *catalog) claimsOf(session sessions.ID, limit int) (list []claimRow) {
 	add := func(claim *locks.Claim, yes, no string, name locks.Name) {
-		h := claimRow{no, string(name), claim.Queued, 0}
+		h := claimRow{Verb: no, Name: string(name), Since: claim.Queued, key: claimKey(claim) + "/" + string(name)}
 		if claim.Granted() {
-			h = claimRow{yes, string(name), claim.Since, jsonID(claim.Token)}
+			h.Verb, h.Since, h.Token = yes, claim.Since, jsonID(claim.Token)
 		}
 		list = append(list, h)
 	}
@@ -404,7 +423,7 @@ func nodeRows(s *api.StatusResponse, now int64) (rows []nodeRow) {
 			Role:              n.GetRole(),
 			State:             n.GetState(),
 			Zone:              n.GetZone(),
-			Up:                n.GetHealthy(),
+			Up:                adviceNode(n).IsUp(),
 			Voter:             !n.GetLearner(),
 			Version:           n.GetVersion(),
 			CertificateExpiry: int64(n.GetCertificateExpiresUnixMs()),

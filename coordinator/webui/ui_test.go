@@ -367,7 +367,7 @@ func TestSearchMatchesNamesAndLabels(t *testing.T) {
 	}
 	for search, want := range map[string][3]int{
 		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 1}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0},
-		"ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
+		"ci-1": {0, 0, 1}, "deploy main": {0, 0, 0}, "team=dat": {0, 0, 0}, "eam=data": {0, 0, 0}, "team=": {2, 0, 1},
 	} {
 		p := s.nextFrame(Request{View: "locks", Search: search})
 		f := p.objects["cell"].(cellSummary)

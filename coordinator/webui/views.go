@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
@@ -31,8 +32,10 @@ type cellSummary struct {
 	Leader            string   `json:"leader"`          // empty if there is no leader
 	Since             int64    `json:"since,omitempty"` // when the leader was elected or, without a leader, when the last leader was lost
 	Voters            int      `json:"voters"`
-	HealthyVoters     int      `json:"up"`
-	Locks             int      `json:"locks"` // this count and the next two include only search matches
+	UpVoters          int      `json:"up"` // see [advice.Node.IsUp]
+	FailureTolerance  int      `json:"spare"`
+	QuorumLoss        string   `json:"quorumLoss,omitempty"` // see [advice.Cell.QuorumLoss]
+	Locks             int      `json:"locks"`                // this count and the next two include only search matches
 	Elections         int      `json:"elections"`
 	Sessions          int      `json:"sessions"` // -1 if the viewer may not see sessions
 	Bytes             uint64   `json:"bytes"`    // size of the state, rounded up to 0.1 MiB
@@ -182,6 +185,7 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		LocksOmitted:   c.locks.overflowed,
 		AwaitsStop:     c.m.Level() >= firstStoppingLevel,
 	}
+	f.FailureTolerance, f.QuorumLoss = warnings.FailureTolerance(s), adviceCell(s).QuorumLoss()
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {
 			f.Endpoint, f.State = n.GetEndpoint(), n.GetState()
@@ -190,8 +194,8 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		}
 		if !n.GetLearner() {
 			f.Voters++
-			if n.GetHealthy() {
-				f.HealthyVoters++
+			if adviceNode(n).IsUp() {
+				f.UpVoters++
 			}
 		}
 	}

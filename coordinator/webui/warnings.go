@@ -10,6 +10,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/advice"
+	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -91,13 +93,30 @@ func (p *UI) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 	if p.cfg.Problems != nil {
 		state.Problems = p.cfg.Problems(restricted, warnings.Messages(warnings.ForNodes(s, now)))
 	}
-	result := &table{}
+	result, cell := &table{}, adviceCell(s)
 	for _, w := range warnings.Find(state) {
+		w.Advice = cell.ForWarning(w.Kind, w.Name, w.FailureTolerance)
 		result.add(w.Key(), w)
 	}
 	result.total = len(result.keys)
 	*cached, *updated = result, time.Now()
 	return result
+}
+
+// adviceCell returns the part of a status on which the advice depends.
+func adviceCell(s *api.StatusResponse) advice.Cell {
+	c := advice.Cell{HasLeader: s.GetLeader() != ""}
+	for _, n := range s.GetNodes() {
+		c.Nodes = append(c.Nodes, adviceNode(n))
+		for _, d := range n.GetDamage() {
+			c.HasUnusableCertificates = c.HasUnusableCertificates || d.GetKind() == health.DamageCertificates
+		}
+	}
+	return c
+}
+
+func adviceNode(n *api.NodeStatus) advice.Node {
+	return advice.Node{Name: n.GetName(), Role: n.GetRole(), IsLearner: n.GetLearner()}
 }
 
 // warningState reads the locks, sessions and elections that may need a warning from the top of the sorted lists.

@@ -47,14 +47,14 @@ func (r *Record) recordedOutcomes() string {
 }
 
 // RecentOutcomes returns a letter for each of the job's latest periods, oldest first. running says that the last run still holds its
-// lock, and overdue is the result of [Summary.CountOverdue].
-func (s *Summary) RecentOutcomes(running bool, overdue int) string {
+// lock, overdue is the result of [Summary.CountOverdue], and paused that of [Summary.CountPaused].
+func (s *Summary) RecentOutcomes(running bool, overdue, paused int) string {
 	outcomes := s.outcomes
 	if running && IsUnexplained(s.Last()) {
 		outcomes = outcomes[:len(outcomes)-1] + outcomeRunning
 	}
 	if s.Pause != nil {
-		overdue += s.Pause.Missed
+		outcomes += repeatOutcome(outcomeMissed, s.Pause.Missed) + repeatOutcome(outcomePaused, paused)
 	}
 	outcomes += repeatOutcome(outcomeMissed, overdue)
 	return outcomes[max(0, len(outcomes)-maxOutcomes):]
@@ -67,6 +67,33 @@ func (s *Summary) CountOverdue(now time.Time) int {
 	r.declared = s.declaration
 	_, n := r.Missed(now)
 	return n
+}
+
+// CountPaused returns how many due times since the last run have fallen into the pause. It may evaluate a cron expression a thousand
+// times.
+func (s *Summary) CountPaused(now time.Time) int {
+	if s.Pause == nil {
+		return 0
+	}
+	from, to := later(s.Pause.From, s.DeclaredSince), now
+	if !s.Paused(now) {
+		to = s.Pause.Until.Add(-time.Nanosecond)
+	}
+	last := s.Last()
+	if last != nil {
+		from = later(from, last.End)
+	}
+	if schedule, ok := s.recordedCron(&Run{Cron: s.Cron, Zone: s.Zone}); ok {
+		if schedule.firstDue(from).After(to) {
+			return 0
+		}
+		return schedule.Between(from, to) + 1
+	}
+	if last == nil || s.Every <= 0 || to.Before(from) {
+		return 0
+	}
+	// The due times follow the end of the last run's period at equal distances.
+	return int(to.Sub(last.End)/s.Every) + 1 - int((from.Sub(last.End)+s.Every-1)/s.Every)
 }
 
 // IsOverdue reports whether [Summary.Problem] says that the job is late or has missed a period.

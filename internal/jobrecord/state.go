@@ -83,8 +83,22 @@ func (s *Summary) IsRetrying(now time.Time, running bool) bool {
 
 // isRetryExpected reports whether another attempt should still follow a failed run. every is the job's shortest period.
 func (r *Run) isRetryExpected(every time.Duration, now time.Time) bool {
-	backoff := RetryPolicy{MinDelay: r.retryDelay()}.Backoff(Schedule{Every: every}, r.Attempt)
-	return r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.endOrStart().Add(backoff+maxRetryLateness))
+	return r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.backoffEnd(every).Add(maxRetryLateness))
+}
+
+// backoffEnd returns from when another attempt may follow a failed run.
+func (r *Run) backoffEnd(every time.Duration) time.Time {
+	return r.endOrStart().Add(RetryPolicy{MinDelay: r.retryDelay()}.Backoff(Schedule{Every: every}, r.Attempt))
+}
+
+// NextAttempt returns from when the last run is expected to be repeated. ok is false if no further attempt is expected.
+func (s *Summary) NextAttempt(now time.Time, running bool) (at time.Time, ok bool) {
+	last := s.Last()
+	if last == nil || !last.failed(running) || last.Done || s.Paused(now) || !last.isRetryExpected(s.Every, now) {
+		return time.Time{}, false
+	}
+	at = last.backoffEnd(s.Every)
+	return at, at.Before(last.End)
 }
 
 // retryDelay returns the recorded shortest time between two attempts, or 0 if there is no valid one.

@@ -22,20 +22,12 @@ const (
 // ForNodes returns the warnings about the members of a cell, their disks and memory, and the storage quota.
 func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 	list = forDamage(s)
-	voters, healthy := 0, 0
-	for _, n := range s.GetNodes() {
-		if !n.GetLearner() {
-			voters++
-			if n.GetHealthy() {
-				healthy++
-			}
-		}
-	}
+	voters, healthy := countVoters(s)
 	for _, n := range nodesByName(s) {
 		w := Warning{
 			Name:             n.GetName(),
 			Since:            LastSeen(n, nowMillis),
-			FailureTolerance: max(0, healthy-voters/2-1),
+			FailureTolerance: FailureTolerance(s),
 			FreeBytes:        FreeDiskBytes(n),
 		}
 		switch {
@@ -71,6 +63,24 @@ func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 		list = append(list, Warning{Kind: "quota"})
 	}
 	return list
+}
+
+func countVoters(s *api.StatusResponse) (voters, healthy int) {
+	for _, n := range s.GetNodes() {
+		if !n.GetLearner() {
+			voters++
+			if n.GetHealthy() {
+				healthy++
+			}
+		}
+	}
+	return voters, healthy
+}
+
+// FailureTolerance returns how many more voters may fail without a loss of quorum.
+func FailureTolerance(s *api.StatusResponse) int {
+	voters, healthy := countVoters(s)
+	return max(0, healthy-voters/2-1)
 }
 
 func nodesByName(s *api.StatusResponse) []*api.NodeStatus {

@@ -40,6 +40,8 @@ type Warning struct {
 	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for a failed
 	// leader, for failing elections, for shards, for CAs, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
+	// Advice is the consequence or the remedy. The web UI sets it, and shows it if there is no Text.
+	Advice string `json:"advice,omitempty"`
 }
 
 // Key identifies a warning among the warnings of a cell.

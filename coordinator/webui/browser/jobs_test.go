@@ -127,7 +127,9 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 	}
 	w.runSteps(
 		func() error { return w.runConch("once", "pause", "job/300") },
-		visitView(tab, "#/jobs"), waitForRows(tab, "odd,zip,invoices,job/300,job/000,.*"),
+		visitView(tab, "#/jobs"), waitForText(tab, "Paused 1"),
+		click(tab, "footer span", "Conch"), // Going back has focused a row, and the rows then keep their order.
+		waitForRows(tab, "odd,zip,invoices,job/300,job/000,.*"),
 		followLink(tab, "Needs attention 3"), waitForRows(tab, "odd,zip,invoices"),
 		followLink(tab, "Paused 1"), waitForRows(tab, "job/300"),
 		followLink(tab, "OK 600"), waitForText(tab, "1 to 100 of 600"), followLink(tab, "Next"), waitForText(tab, "101 to 200 of 600"),

@@ -109,7 +109,7 @@ func TestTableRowsKeepTheirOrderWhileARowHasFocus(t *testing.T) {
 	w.runSteps(order("b a c"), pressKeys(tab, "j"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 	w.queueForLock("a-2", "a")
 	w.queueForLock("a-3", "a")
-	w.runSteps(func() error { return short.Unlock(t.Context()) }, waitForText(tab, "c removed"))
+	w.runSteps(func() error { return short.Unlock(t.Context()) }, waitForText(tab, "c no longer listed"))
 	w.runSteps(waitForText(tab, "Update order (2 changes)"), order("b a c"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 	// The row of lock a shows the new waiter.
 	w.runSteps(waitUntil(tab, "document.querySelectorAll('main tbody tr')[1].innerText.includes('2')"))

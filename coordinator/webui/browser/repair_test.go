@@ -124,7 +124,7 @@ func TestOnCallUserGoesFromMessageToRepair(t *testing.T) {
 		waitForText(tab, "you need the permission “acquire locks”"), waitUntil(tab, "!document.querySelector('.summary button')"),
 		func() error {
 			return tab.eval(fmt.Sprintf(`window.denial = ''; import('./page/jobrun.js')
-				.then((m) => m.runQuestion({ picture: {} }, { name: %q }).send('', '')).catch((e) => { window.denial = e.message; })`, job))
+				.then((m) => m.runQuestion({ picture: { tables: {} } }, { name: %q }).send('', '')).catch((e) => { window.denial = e.message; })`, job))
 		},
 		waitUntil(tab, "denial.includes('“acquire locks”')"), clickElement(tab, "#who button"),
 	)

@@ -85,14 +85,34 @@ func newUIHarness(t *testing.T) *uiHarness {
 
 // runConch runs a conch command against the first node.
 func (w *uiHarness) runConch(args ...string) error {
+	_, err := w.conchOutput(args...)
+	return err
+}
+
+// conch returns a step that runs a conch command.
+func (w *uiHarness) conch(args ...string) func() error {
+	return func() error { return w.runConch(args...) }
+}
+
+// run runs a subtest that shares the cluster and the browser.
+func (w *uiHarness) run(name string, test func(w *uiHarness)) {
+	w.t.Run(name, func(t *testing.T) {
+		sub := *w
+		sub.t = t
+		test(&sub)
+	})
+}
+
+// conchOutput is like runConch, and also returns what the command has printed.
+func (w *uiHarness) conchOutput(args ...string) (string, error) {
 	path, err := binary()
 	if err != nil {
-		return err
+		return "", err
 	}
 	out, err := exec.CommandContext(w.t.Context(), path, append([]string{"--endpoints", w.nodes.Nodes()[0].Endpoint}, args...)...).
 		CombinedOutput()
 	w.t.Logf("conch %s: %s", strings.Join(args, " "), out)
-	return err
+	return string(out), err
 }
 
 // enableAuth enables authentication, and writes the administrator's access token to the file admin.

@@ -4,11 +4,17 @@
 /** @import { Action, Holder, Question, View } from './types.js' */
 import { ask } from './ask.js';
 import { html, nothing } from './html.js';
+import { otherLocks } from './links.js';
 import { belongings } from './lists.js';
 import { authorization } from './login.js';
+import { reportOutcome } from './outcome.js';
 import { pauseQuestion } from './pause.js';
 import { conch, copyable } from './shell.js';
+import { transferQuestion } from './transfer.js';
 import { command, count, host, lasting, moment } from './words.js';
+
+/** The longest reason that the node accepts. */
+export const maxReasonBytes = 256;
 
 /**
  * Calls a method of the contract as the person at this tab.
@@ -26,6 +32,26 @@ const lateWrites = (who, state) => `If ${who} is ${state}, it may keep writing. 
 /** Returns how many milliseconds a holder can keep its place after a break. @param {Holder} h @param {View} v */
 const longestStop = (h, v) => Math.max(0, Math.min(h.ttl, ...[h.ends, h.expires, h.until].map((t) => (t ?? Infinity) - v.now))) + (h.delay ?? 0);
 
+/** Returns the holders or the stopping holders that are on a host. @param {View} v @param {'holders' | 'stopping'} table @param {string} who */
+const rowsOf = (v, table, who) => [...v.picture.tables[table]?.rows.values() ?? []].filter((h) => host(h.labels, h.session) === who);
+
+/** Says who gets the lock after a break, as far as that is certain. @param {Holder} h @param {string} when @param {View} v */
+function succession(h, when, v) {
+  const { holders = 1, stopping, waiter } = v.picture.lock ?? {}, others = holders - 1, who = host(h.labels, h.session);
+  const place = `The place of ${who} becomes free ${when}.`;
+  if (others > 0) return html`<b>${count(others)} ${others === 1 ? 'other holder keeps' : 'other holders keep'} the lock.</b> ${place}`;
+  if (stopping) return html`<b>${host(stopping.labels, stopping.session)} is still stopping.</b> ${place}`;
+  const next = waiter ? host(waiter.labels, waiter.session) : 'The next client';
+  if (waiter?.with && !waiter.any) return html`<b>${next} is next in the queue, but also needs ${otherLocks(waiter, false)}.</b> ${place}`;
+  return html`<b>${next} acquires the lock ${when}</b>, with a higher fencing token.`;
+}
+
+/** Says that a holder has lost the lock, until its host acquires the lock again. @param {Holder} h @param {number} at @param {View} v */
+function brokenMessage(h, at, v) {
+  const who = host(h.labels, h.session), rest = /** @type {Holder[]} */ (rowsOf(v, 'holders', who)).filter((x) => x.token !== h.token);
+  return rest.some((x) => x.since >= at) ? '' : `Lock broken: ${who} no longer holds it${rest.length ? ` with token ${h.token}` : ''}.`;
+}
+
 /** Returns the dialog that ends the wait for a stopping holder. @param {Action & { does: 'force' }} a @param {View} v @returns {Question} */
 function forceQuestion({ kind, name, holder: h }, v) {
   const who = host(h.labels, h.session), delay = h.until - h.deadline, isLock = kind === 'lock';
@@ -39,7 +65,8 @@ function forceQuestion({ kind, name, holder: h }, v) {
     reasonNote: 'recorded in the audit log',
     shell: conch(v, isLock ? 'locks break' : 'elections resign', name, `--token ${h.token} --force --reason "…"`),
     send: isLock ? sender('BreakLock', { name, forceToken: h.token }) : sender('Resign', { name, token: h.token, force: true }),
-    done: `The ${kind} no longer waits for ${who}.`, stale: `The ${kind} has already stopped waiting for ${who}.`,
+    done: (later) => (rowsOf(later, 'stopping', who).some((s) => s.token !== h.token) ? '' : `The ${kind} no longer waits for ${who} to confirm its stop.`),
+    stale: `The ${kind} has already stopped waiting for ${who}.`,
   };
 }
 
@@ -53,6 +80,7 @@ function question(a, v, isForced) {
   if (a.does === 'pause') return pauseQuestion(a, v);
   if (a.does === 'ask') return a.question(v);
   if (a.does === 'force') return forceQuestion(a, v);
+  if (a.does === 'transfer') return transferQuestion(a, v);
   if (a.does === 'break') {
     const h = a.holder, who = host(h.labels, h.session), when = waits ? `when ${who} confirms its stop, or within ${lasting(longestStop(h, v))}`
       : h.delay ? `in ${lasting(h.delay)}` : 'immediately';
@@ -64,41 +92,29 @@ function question(a, v, isForced) {
       ],
       happens: [
         html`<b>${who} loses the lock immediately.</b> A command that runs under conch lock receives SIGTERM, then SIGKILL after 5s by default.`,
-        ...(h.with?.length ? [html`<b>${who} also loses ${h.with.map((n, i) => html`${i ? ', ' : ''}<span class="code">${n}</span>`)}</b>, acquired together with this lock.`] : []),
-        a.others ? html`<b>${count(a.others)} ${a.others === 1 ? 'other holder keeps' : 'other holders keep'} the lock.</b> The place of ${who} becomes free ${when}.`
-          : html`<b>${a.next || 'The next client'} acquires the lock ${when}</b>, with a higher fencing token.`,
+        ...(h.with?.length ? [html`<b>${who} also loses ${otherLocks(h, false)}</b>, acquired together with this lock.`] : []),
+        succession(h, when, v),
         lateWrites(who, waits ? 'paused' : 'still running'),
       ],
       forceLabel: awaitsStop ? `${who} is down` : undefined,
       shell: conch(v, 'locks break', a.name, `--token ${h.token} ${forceFlag}--reason "…"`),
-      send: sender('BreakLock', { name: a.name, [isForced ? 'forceToken' : 'token']: h.token }), done: `Lock broken: ${who} no longer holds it.`,
+      send: sender('BreakLock', { name: a.name, [isForced ? 'forceToken' : 'token']: h.token }), done: (later) => brokenMessage(h, v.now, later),
       stale: `The lock was not broken: ${who} no longer holds it with this token.`,
     };
   }
-  if (a.does === 'end') {
-    const s = a.session, who = host(s.labels, s.id), mayWait = !!s.claims && awaitsStop;
-    return {
-      verb: 'End session', title: html`End session <span class="code">${s.id}</span>?`,
-      facts: [['Host', host(s.labels) || 'unknown'], ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
-      happens: [
-        html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
-        'The client is notified and receives your reason.',
-        ...(!mayWait ? [] : isForced ? [lateWrites(who, 'still running')]
-          : [`What it held passes on when ${who} confirms its stop, or after ${lasting(s.ends ? s.ends - v.now : s.ttl)} and any lock delay.`]),
-      ],
-      forceLabel: mayWait ? `${who} is down` : undefined,
-      shell: conch(v, 'sessions end', s.id, `${forceFlag}--reason "…"`),
-      send: sender('EndSession', { session: s.id, force: isForced }), done: `Session ${s.id} ended.`, stale: 'The session has already ended.',
-    };
-  }
-  const e = a.election, next = e.next?.[0], who = host(e.labels, e.session), heir = host(next?.labels, next?.session);
+  const s = a.session, who = host(s.labels, s.id), mayWait = !!s.claims && awaitsStop;
   return {
-    verb: 'Transfer leadership', title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
-    facts: [['Current leader', who], ['Next leader', `${heir} (first in the queue)`], ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`]],
-    happens: [html`<b>${heir} becomes the leader</b>, with a higher fencing token${waits ? `, when ${who} has stopped` : ''}.`, `${who} is notified that it is no longer the leader.`],
-    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${next?.session} --reason "…"`),
-    send: sender('Transfer', { name: e.name, token: e.token, to: next?.session }), done: `Leadership of ${e.name} transferred to ${heir}.`,
-    stale: 'The leadership was not transferred: the leader or the candidate has changed.',
+    verb: 'End session', title: html`End session <span class="code">${s.id}</span>?`,
+    facts: [['Host', host(s.labels) || 'unknown'], ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
+    happens: [
+      html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
+      'The client is notified and receives your reason.',
+      ...(!mayWait ? [] : isForced ? [lateWrites(who, 'still running')]
+        : [`What it held passes on when ${who} confirms its stop, or after ${lasting((s.ends ?? s.expires ?? v.now + s.ttl) - v.now)} and any lock delay.`]),
+    ],
+    forceLabel: mayWait ? `${who} is down` : undefined,
+    shell: conch(v, 'sessions end', s.id, `${forceFlag}--reason "…"`),
+    send: sender('EndSession', { session: s.id, force: isForced }), done: () => `Session ${s.id} ended.`, stale: 'The session has already ended.',
   };
 }
 
@@ -121,6 +137,12 @@ function instead(a, v) {
   return ` ${host(others[0].labels, others[0].session)}${more} ${more ? 'hold' : 'holds'} it now, with token ${others[0].token}.`;
 }
 
+/** Says how much too long a reason is, or returns ''. The node counts bytes, and users count characters. @param {string} reason */
+function excess(reason) {
+  const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(maxReasonBytes)), n = [...reason.slice(read)].length;
+  return n ? `The reason is too long: remove ${count(n)} ${n === 1 ? 'character' : 'characters'}.` : '';
+}
+
 /** The dialog that is open. */
 export class Dialog {
   /** @type {Action | undefined} */ action;
@@ -129,24 +151,31 @@ export class Dialog {
   sending = false;
   isForced = false;
 
-  /** @param {() => void} redraw @param {(done: string) => void} tell */
-  constructor(redraw, tell) {
+  /** @param {() => void} redraw */
+  constructor(redraw) {
     this.redraw = redraw;
-    this.tell = tell;
   }
 
   get element() {
     return /** @type {HTMLDialogElement} */ (document.querySelector('dialog'));
   }
 
+  get field() {
+    return /** @type {HTMLTextAreaElement} */ (this.element.querySelector('textarea'));
+  }
+
   /** @param {Action} action */
   open(action) {
     Object.assign(this, { action, error: '', stale: false, sending: false, isForced: false });
     this.redraw();
-    const why = this.element.querySelector('textarea');
-    if (why) why.value = '';
+    this.field.value = '';
     this.element.showModal();
     /** @type {HTMLElement | null} */ (this.element.querySelector('h1'))?.focus(); // and not a button, which Enter would press
+  }
+
+  close() {
+    this.action = undefined;
+    this.element.close();
   }
 
   /** Handles the close event. The browser queues that event, so the dialog may already be open for another action. */
@@ -161,27 +190,30 @@ export class Dialog {
     this.redraw();
   }
 
+  checkLength() {
+    if (!this.stale) this.error = excess(this.field.value.trim());
+    this.redraw();
+  }
+
   /** @param {View} v */
   async act(v) {
     if (!this.action || this.sending || this.stale) return;
-    const field = /** @type {HTMLTextAreaElement} */ (this.element.querySelector('textarea')), reason = field.value.trim();
-    const q = question(this.action, v, this.isForced), action = this.action;
-    this.error = reason || q.isReversible ? '' : 'Enter a reason.';
-    if (this.error) field.focus();
+    const reason = this.field.value.trim(), q = question(this.action, v, this.isForced), action = this.action;
+    this.error = reason || q.isReversible ? excess(reason) : 'Enter a reason.';
+    if (this.error) this.field.focus();
     else {
       this.sending = true;
       this.redraw();
       try {
-        await q.send(reason, by(v));
-        if (this.action === action) this.element.close();
-        this.tell(q.done);
+        const result = await q.send(reason, by(v));
+        if (this.action === action) this.close();
+        reportOutcome(v.route, (later) => q.done(later, result));
       } catch (e) {
-        if (this.action !== action) return;
-        const { code, message } = /** @type {Error & { code?: string }} */ (e);
-        this.stale = changed.includes(code ?? '');
-        this.error = this.stale ? q.stale : code ? message : `No response from the node. The action may have succeeded: check before you retry. (${message})`;
+        const { code, message } = /** @type {Error & { code?: string }} */ (e), stale = changed.includes(code ?? '');
+        const error = stale ? q.stale : code ? message : `No response from the node. The action may have succeeded: check before you retry. (${message})`;
+        if (this.action === action) Object.assign(this, { stale, error, sending: false });
+        else reportOutcome(v.route, () => `${q.verb}: ${error}`);
       }
-      if (this.action === action) this.sending = false;
     }
     this.redraw();
   }
@@ -198,7 +230,7 @@ export class Dialog {
         ${q.forceLabel}</label></p>` : nothing}
       <h2><label for="why">Reason</label>
         <small>${q.reasonNote ?? `${q.isReversible ? 'optional,' : 'sent to the holder and'} recorded in the audit log`}</small></h2>`}
-      <textarea id="why" rows="2" maxlength="200" ?required=${!q?.isReversible} aria-describedby="refused" ?hidden=${!q}></textarea>
+      <textarea id="why" rows="2" ?required=${!q?.isReversible} aria-describedby="refused" ?hidden=${!q} @input=${() => this.checkLength()}></textarea>
       <p id="refused" class="red" role="alert">${this.error}${this.stale && this.action ? instead(this.action, v) : ''}</p>
       <menu>
         <li><button class="button" @click=${() => this.element.close()}>${this.stale ? 'Close' : 'Cancel'}</button></li>

@@ -7,7 +7,7 @@ import { html, nothing } from './html.js';
 import { electionLink, lockLink } from './links.js';
 import { Query, addressWith, filterField, filterForm, pageLinks } from './query.js';
 import { commands, conch, quoted } from './shell.js';
-import { table } from './table.js';
+import { steadyTable } from './table.js';
 import { count, date, moment } from './words.js';
 
 /** @typedef {{ name: string, identity: string, since: string }} Filters */
@@ -95,7 +95,7 @@ function eventList(v, filters, sinceUnixMs) {
   const events = page.result.slice(0, pageRows), oldest = page.result.length > pageRows && events[pageRows - 1];
   const next = oldest ? pageAddress(`${oldest.revision}-${oldest.number}`) : undefined;
   return html`${page.status()}
-    ${events.length ? table(v, 'Audit log', columns(v), events, events.map((e) => e.number))
+    ${events.length ? steadyTable(v, 'audit', 'Audit log', columns(v), new Map(events.map((e) => [e.number, e])))
       : html`<p class="none">${Object.values(filters).some(Boolean) ? 'No events match the filters.' : 'No events.'}</p>`}
     ${events.length && !filters.name && !filters.identity && !filters.since ? droppedNote(page.result) : nothing}
     ${pageLinks({ first: pageAddress(''), current: pageAddress(before), next }, ['Newest', 'Newer', 'Older'])}

@@ -3,7 +3,7 @@
 
 /** @import { Connection, Picture, Time } from './types.js' */
 import { html, nothing } from './html.js';
-import { moment } from './words.js';
+import { moment, sentence } from './words.js';
 
 /** How long the node has to come back. */
 const patience = 6000;
@@ -26,7 +26,8 @@ export function banner({ picture, connection, since, now }) {
     stays = false;
     if (!c || c.leader) return nothing;
     return html`<p class="banner" role="alert"><b class="red">No leader${c.since ? ` since ${moment(c.since, now)}` : ''}.</b>
-      This node cannot grant or release locks, and its data may be out of date. Sessions do not expire without a leader, but holders stop their work within one TTL.</p>`;
+      This node cannot grant or release locks, and its data may be out of date. Sessions do not expire without a leader, but holders stop their work within one TTL.</p>
+      ${c.quorumLoss ? html`<p class="banner red" role="alert">${sentence(c.quorumLoss)}</p>` : nothing}`;
   }
   if (connection.state !== 'lost' || !c) {
     return connection.state === 'lost' ? html`<p class="banner" role="alert"><b class="red">The node is unavailable.</b> ${connection.message} Retrying…</p>` : nothing;

@@ -1,7 +1,7 @@
 // Keys and values are arbitrary bytes. The web UI holds them as byte strings: one character for each byte, as atob returns them.
 // Byte strings compare in the same order as keys do in the store.
 
-import { text } from './text.js';
+import { readable } from './text.js';
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
@@ -38,7 +38,7 @@ export function decodeUTF8(bytes, truncated = false) {
 export const asText = (bytes, truncated) => (bytes.includes('\0') ? undefined : decodeUTF8(bytes, truncated));
 
 /** Escapes backslashes and invisible characters. @param {string} s */
-const escapeText = (s) => (text(s) === s ? s.replaceAll('\\', '\\\\') : text(s));
+const escapeText = (s) => (readable(s) === s ? s.replaceAll('\\', '\\\\') : readable(s));
 
 /**
  * Returns a key as it appears on screen and in addresses. Backslashes, invisible characters and invalid UTF-8 are escaped as in Go.

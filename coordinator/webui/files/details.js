@@ -1,6 +1,6 @@
 // The views of an election, a session and a host. That of a lock is in lock.js.
 
-/** @import { Column, Has, View } from './types.js' */
+/** @import { Column, Has, SessionFact, View, Waiter } from './types.js' */
 import { html, nothing } from './html.js';
 import { owner } from './links.js';
 import { claimLink, electionTable, lockTable, sessionTable } from './lists.js';
@@ -16,22 +16,36 @@ function first(v, name) {
   return t && t.total > t.keys.length ? html`<p class="none">Showing the first ${count(t.keys.length)} of ${count(t.total)}.</p>` : nothing;
 }
 
+/** @type {Column<Waiter>[]} */
+const candidacy = [
+  { head: 'Value', optional: true, class: 'code full cut', label: 'value', show: (c) => c.value },
+  { head: 'Priority', class: 'right full', label: 'priority', show: (c) => String(c.priority ?? 0) },
+];
+
 /** @param {View} v */
 export function election(v) {
   const e = v.picture.election, { name } = v.route;
   if (e?.name !== name) return title(v);
+  const candidates = [...v.picture.tables.queue?.rows.values() ?? []];
+  const transfer = () => v.ask({ does: 'transfer', election: e, candidates, chosen: candidates[0] });
   const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate' : 'candidates'} waiting.` : 'No candidates waiting.';
   return html`${title(v, e.found ? `term ${e.term}` : '')}
     <p class="answer">${e.session ? html`Led by <b>${owner(v, e)}</b> for <b>${lasting(v.now - (e.since ?? 0))}</b>, since ${moment(e.since ?? 0, v.now)}, with fencing token ${e.token}.`
       : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${awaitedSentence(v, e)}`} ${stand}</p>
     ${e.value ? html`<p class="answer">Value: <code>${e.value}</code></p>` : nothing}
     <p class="answer" role="status">${v.told}</p>
-    ${v.acts && e.may && e.session && e.next?.length ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'hand over', election: e })}>Transfer leadership…</button></p>` : nothing}
-    ${stoppingTable(v, 'election', e)}${e.waiting ? html`<h2>Candidates</h2>${queue(v)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
+    ${v.acts && e.may && e.session && candidates.length ? html`<p class="act"><button class="button" @click=${transfer}>Transfer leadership…</button></p>` : nothing}
+    ${stoppingTable(v, 'election', e)}${e.waiting ? html`<h2>Candidates</h2>${queue(v, candidacy)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
     ${commands(v, [
     ['Watch leader changes', conch(v, 'elections observe', name)], ['Show the history', conch(v, 'elections history', name)],
     !!e.session && ['Make the leader resign', conch(v, 'elections resign', name, `--token ${e.token}`)],
   ])}`;
+}
+
+/** @param {View} v @param {SessionFact} s */
+function liveness(v, s) {
+  if (s.expires) return `This session belongs to a lock handle, which sends no keep-alives. It expires in ${lasting(s.expires - v.now)} unless it is renewed.`;
+  return s.ends ? html`<b class="amber">Keep-alive overdue: expires in ${lasting(s.ends - v.now)}.</b>` : 'Keep-alives are on time.';
 }
 
 /** @param {View} v */
@@ -46,7 +60,7 @@ export function session(v) {
     { head: 'Duration', class: 'right top', show: (h) => lasting(v.now - h.since) }, { head: 'Token', class: 'code low', label: 'token', show: (h) => h.token },
   ];
   return html`${title(v)}
-    <p class="answer">${s.labels?.host ? html`Host: <b>${owner(v, s)}</b>. ` : nothing}${s.ends ? html`<b class="amber">Keep-alive overdue: expires in ${lasting(s.ends - v.now)}.</b>` : 'Keep-alives are on time.'}
+    <p class="answer">${s.labels?.host ? html`Host: <b>${owner(v, s)}</b>. ` : nothing}${liveness(v, s)}
       TTL: ${lasting(s.ttl)}.${s.keys ? ` Owns ${count(s.keys)} ${s.keys === 1 ? 'key' : 'keys'}.` : ''}</p>${told}
     ${v.acts && s.may ? html`<p class="act"><button class="button" @click=${() => v.ask({ does: 'end', session: s })}>End session…</button></p>` : nothing}
     <h2>Locks and elections</h2>${s.claims ? html`${live(v, 'claims', 'Locks and elections', columns)}${first(v, 'claims')}` : html`<p class="none">None.</p>`}

@@ -38,7 +38,7 @@ export function header(v, connection, logout) {
     <nav aria-label="Views">${views.map((name) => html`
       <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} ${
   name === 'jobs' ? jobBadge(v) : html`<span>${beside[name]}</span>`}</a>`)}</nav>
-    ${field()}
+    ${field(v)}
     ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'auth disabled' : 'auth dry run'}</a>` : nothing}
     ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${logout}>Log out</button></span>` : nothing}
     <span id="state" role="status" class=${['live', 'loading'].includes(state) ? 'good' : 'red'}>${state}</span>

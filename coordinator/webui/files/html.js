@@ -2,12 +2,19 @@
 // look at, too, wherever it comes from.
 
 import { html as template, svg as drawing } from './render.js';
-import { text } from './text.js';
+import { readable } from './text.js';
 
 export { keyed, nothing, render } from './render.js';
 
+/** Returns a text with its line breaks as elements. As the value of an attribute, the result is a string again. @param {string} text */
+function withLineBreaks(text) {
+  const lines = text.replaceAll('\t', '    ').split(/\r?\n/).map(readable);
+  if (lines.length === 1) return lines[0];
+  return Object.assign(lines.map((line, i) => (i ? template`<br>${line}` : line)), { toString: () => lines.join('\n') });
+}
+
 /** @param {unknown} value @returns {unknown} */
-const shown = (value) => (typeof value === 'string' ? text(value) : Array.isArray(value) ? value.map(shown) : value);
+const shown = (value) => (typeof value === 'string' ? withLineBreaks(value) : Array.isArray(value) ? value.map(shown) : value);
 
 /** @type {typeof template} */
 export const html = (strings, ...values) => template(strings, ...values.map(shown));

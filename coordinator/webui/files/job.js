@@ -3,12 +3,13 @@
 /** @import { Column, Job, JobReplica, JobRun, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { durationOf, durationPlot, stateMark, stateOf, strip } from './jobmarks.js';
-import { interval, missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
+import { interval, missedPeriods, nextAttempt, notice, pauseState, relative, schedule, skippedByPause } from './jobparts.js';
 import { requestStatus, runQuestion, stopQuestion } from './jobrun.js';
 import { hostLink, lockLink } from './links.js';
+import { title } from './lock.js';
 import { commands, conch } from './shell.js';
 import { table } from './table.js';
-import { count, moment, took, withLocalTimes } from './words.js';
+import { count, moment, sentence, took, withLocalTimes } from './words.js';
 
 /** @param {View} v @param {JobRun} run */
 function duration(v, run) {
@@ -33,6 +34,7 @@ const columns = (v) => [
     head: 'Missed before', optional: true, class: 'right full', label: 'missed before', mark: () => 'amber',
     show: (r) => r.missed && count(r.missed),
   },
+  { head: 'Paused before', optional: true, class: 'right full', label: 'paused before', show: (r) => r.paused && count(r.paused) },
 ];
 
 /** @param {View} v @param {Job} job */
@@ -42,6 +44,8 @@ function facts(v, job) {
     <dt>Runs</dt><dd>${schedule(job)}</dd>
     ${declared ? html`<dt>Scheduled since</dt><dd>${moment(declared, v.now)}</dd>` : nothing}
     ${grace ? html`<dt>Grace time</dt><dd>${interval(grace)}</dd>` : nothing}
+    ${job.retry ? html`<dt>Next attempt</dt><dd>${nextAttempt(v, job.retry)}</dd>` : nothing}
+    ${job.skipped ? html`<dt>Since the last run</dt><dd>${skippedByPause(job)}</dd>` : nothing}
     ${next ? html`<dt>Next due</dt><dd>${moment(next, v.now)} (${relative(v, next)})</dd>` : nothing}
     ${missedPeriods(job) ? html`<dt>Missed periods</dt><dd>${count(missedPeriods(job))}</dd>` : nothing}
     ${pause ? html`<dt>Pause</dt><dd><span class="amber">${pauseState(v, job)}</span>, since ${moment(pause.from, v.now)}${
@@ -70,10 +74,9 @@ function replicaList(v) {
 /** Renders the output that the first and the last failed attempt have kept. @param {View} v @param {JobRun[]} runs */
 function keptOutput(v, runs) {
   return runs.filter((r) => r.stderr).reverse().map(({ stderr = '', started, result }, i, all) => {
-    const lines = stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
-    const title = all.length === 1 ? 'Output' : `Output of the ${i === 0 ? 'first' : 'last'} failure`;
-    return html`<h2>${title} <small>${result}, started ${moment(started, v.now)}</small></h2>
-      <div class="value" role="region" aria-label=${title} tabindex="0">${lines}</div>`;
+    const heading = all.length === 1 ? 'Output' : `Output of the ${i === 0 ? 'first' : 'last'} failure`;
+    return html`<h2>${heading} <small>${result}, started ${moment(started, v.now)}</small></h2>
+      <div class="value" role="region" aria-label=${heading} tabindex="0">${stderr.trimEnd()}</div>`;
   });
 }
 
@@ -97,11 +100,17 @@ function rerun(v, { name, cron, last }) {
   return commands(v, [['With its command CMD', conch(v, 'once run', name, '-- CMD')]], 'Run the job now');
 }
 
-/** Says what is wrong with a job, in the colour of its state, and whether a run may repair that. @param {View} v @param {Job} job */
+/** Says what is wrong with a job, in the colour of its state, and what the CLI advises. @param {View} v @param {Job} job */
 function problemBanner(v, job) {
-  const repair = job.last?.result === 'running' ? ` A run is in progress on ${job.last.host || 'an unknown host'}. Wait for its result.` : '';
   const problem = withLocalTimes(job.problem ?? '', v.now);
-  return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${problem}.${repair}</p>`;
+  return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${problem}. ${job.advice?.map(sentence).join(' ')}</p>`;
+}
+
+/** Says why no replica can take a request to run a job, or returns ''. A replica that is not listed may take it. @param {View} v @param {Job} job */
+function runObstacle(v, job) {
+  const listed = [...v.picture.tables.replicas?.rows.values() ?? []];
+  if (job.deserted) return 'Run now needs a live replica.';
+  return listed.length && !listed.some((r) => r.allowsRun) ? 'Run now needs CONCH_ALLOW_RUN=true above the job’s line in the crontab.' : '';
 }
 
 /** Offers the actions that the user may take. @param {View} v @param {Job} job */
@@ -111,10 +120,10 @@ function buttons(v, job) {
   const run = () => v.ask({ does: 'ask', question: (current) => runQuestion(current, job) });
   const pause = () => v.ask({ does: 'pause', job, hours: 0 });
   const stop = () => running && v.ask({ does: 'ask', question: (current) => stopQuestion(current, job, running) });
-  return html`<span class="buttons">${mayRun && job.cron ? html`<button class="button ${job.problem ? 'primary' : ''}"
+  return html`<span class="buttons">${mayRun && job.cron && !runObstacle(v, job) ? html`<button class="button ${job.problem && !running ? 'primary' : ''}"
     ?disabled=${!!running || requestStatus(v, job)?.isPending} @click=${run}>Run now…</button>` : nothing}
     ${mayPause ? html`<button class="button" @click=${pause}>${job.pause ? 'Resume' : 'Pause'}…</button>` : nothing}
-    ${mayStop && running?.token ? html`<button class="button" @click=${stop}>Stop run…</button>` : nothing}</span>`;
+    ${mayStop && running?.token ? html`<button class="button ${job.shouldStop ? 'primary' : ''}" @click=${stop}>Stop run…</button>` : nothing}</span>`;
 }
 
 /** Names the permissions for the buttons that are missing. @param {View} v @param {Job} job */
@@ -131,25 +140,25 @@ export const streamRequest = () => ({ view: 'jobs' });
 
 /** @param {View} v */
 export function draw(v) {
-  const { name } = v.route, title = html`<h1 class="title">${name}</h1>`;
+  const { name } = v.route;
   const { jobs, runs } = v.picture.tables, job = jobs?.rows.get(name);
-  if (!jobs || !runs) return title;
-  if (!job) return html`${title}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
+  if (!jobs || !runs) return title(v);
+  if (!job) return html`${title(v)}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
   const problem = job.problem ? problemBanner(v, job) : nothing;
-  if (job.invalid) return html`${title}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
-  const list = [...runs.rows.values()], request = requestStatus(v, job);
-  return html`${title}
+  if (job.invalid) return html`${title(v)}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
+  const list = [...runs.rows.values()], request = requestStatus(v, job), obstacle = runObstacle(v, job);
+  return html`${title(v)}
     <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
       ${job.recent ? strip(job.recent) : nothing}${buttons(v, job)}
       <span role="status" class=${!v.told && request?.isWarning ? 'amber' : ''}>${v.told || request?.text}</span></p>
-    ${problem}${missingPermissions(v, job)}
+    ${problem}${missingPermissions(v, job)}${obstacle ? html`<p class="act quiet">${obstacle}</p>` : nothing}
     ${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
     ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${replicaList(v)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
     ['Show the runs', conch(v, 'jobs status', name)],
-    !!job.cron && ['Run the job now', conch(v, 'jobs run', name)],
+    !!job.cron && !obstacle && ['Run the job now', conch(v, 'jobs run', name)],
     job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)],
   ])}`;
 }

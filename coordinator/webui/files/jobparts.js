@@ -2,16 +2,40 @@
 
 /** @import { Job, View } from './types.js' */
 import { html, nothing } from './html.js';
-import { lasting, moment } from './words.js';
+import { count, lasting, moment, sentence } from './words.js';
 
 /** A length of time without a trailing zero, such as 24h. @param {number} ms */
 export const interval = (ms) => lasting(ms).replace(/ 0+\w$/, '');
 
-/** @param {Job} job */
-export function schedule({ cron, tz, every, at }) {
-  if (cron) return html`<code>${cron}</code> ${tz}`;
-  return every ? `every ${interval(every)}${at ? ` at ${new Date(at).toISOString().slice(11, 16)}` : ''}` : '';
+const dayMillis = 864e5;
+
+/** @param {number} ms since midnight */
+const clock = (ms) => new Date(ms).toISOString().slice(11, 16);
+
+/**
+ * Returns the zone of an interval's time of day, such as UTC+09:00. The job's record has no zone, but a due time reveals its offset.
+ * @param {number} every @param {number} at @param {number} due
+ */
+function impliedZone(every, at, due) {
+  const cycle = dayMillis % every ? dayMillis : every, east = ((at - due) % cycle + cycle) % cycle;
+  if (!east) return 'UTC';
+  // Few people live east of UTC+13:30.
+  return east < cycle * 9 / 16 ? `UTC+${clock(east)}` : `UTC−${clock(cycle - east)}`;
 }
+
+/** @param {Job} job */
+export function schedule({ cron, tz, every, at, last }) {
+  if (cron) return html`<code>${cron}</code> ${tz || 'UTC'}`;
+  if (!every) return '';
+  const hasTimeOfDay = last && at !== undefined && (at > 0 || every % dayMillis === 0);
+  return `every ${interval(every)}${hasTimeOfDay ? ` at ${clock(at)} ${impliedZone(every, at, last.due)}` : ''}`;
+}
+
+/** Says how many due times a pause has skipped since the last run, or returns ''. @param {Job} job */
+export const skippedByPause = ({ skipped }) => (skipped ? `${count(skipped)} due ${skipped === 1 ? 'time' : 'times'} skipped by the pause` : '');
+
+/** Says when a retry is expected. @param {View} v @param {number} at */
+export const nextAttempt = (v, at) => (at > v.now ? `in ${lasting(at - v.now)}, at ${moment(at, v.now)}` : `due since ${moment(at, v.now)}`);
 
 /** Describes a job's pause, or returns '' if it has none. @param {View} v @param {Job} job */
 export function pauseState(v, { pause }) {
@@ -27,5 +51,5 @@ export const missedPeriods = ({ missed = 0, overdue = 0 }) => missed + overdue;
 
 /** Says which jobs the node has left out. @param {View} v */
 export function notice({ picture: { jobsNotice: text } }) {
-  return text ? html`<p class="warning" role="status">${text[0].toUpperCase() + text.slice(1)}.</p>` : nothing;
+  return text ? html`<p class="warning" role="status">${sentence(text)}</p>` : nothing;
 }

@@ -13,8 +13,11 @@ const displayLagMillis = 3000;
 /** If the tab closes while it holds the lock, the lock is free again before the request expires. */
 const sessionTTLMillis = 5000;
 
-/** This tab's latest request. @type {{ name: string, token: bigint, granted: number } | undefined} */
+/** This tab's latest request. @type {{ name: string, user: string, token: bigint, granted: number } | undefined} */
 let request;
+
+/** @param {View} v */
+const userOf = (v) => v.picture.cell?.who || 'web UI';
 
 /** @param {string} name @param {Record<string, string>} labels */
 async function requestRun(name, labels) {
@@ -22,7 +25,7 @@ async function requestRun(name, labels) {
   const { session } = await call('OpenSession', { nonce, ttlMs: sessionTTLMillis, labels });
   try {
     const grant = await call('Acquire', { session, sequence: 1, items: [{ name }], try: true, labels });
-    request = { name, token: BigInt(grant.token), granted: Number(grant.sinceUnixMs) };
+    request = { name, user: labels.user, token: BigInt(grant.token), granted: Number(grant.sinceUnixMs) };
   } finally {
     await call('CloseSession', { session }).catch(() => {}); // After a failure, the session expires.
   }
@@ -42,13 +45,14 @@ export function runQuestion(v, { name, last, pause }) {
     isReversible: true, reasonNote: 'optional, recorded in the lock’s history',
     facts: [['Last run', last ? `${last.result}, started ${moment(last.started, v.now)}` : 'none']],
     happens: [
-      html`<b>One replica runs the job’s line once</b>, if its crontab sets <code>CONCH_ALLOW_RUN=true</code>.`,
+      html`<b>One replica runs the job’s line once</b>${v.picture.tables.replicas?.total ? '.'
+        : html`, if conch cron schedules the job with <code>CONCH_ALLOW_RUN=true</code>. No replica is listed, so that is unknown.`}`,
       pause ? 'The job stays paused.' : 'If the job has not run in this period yet, this run replaces the scheduled run.',
     ],
     shell: conch(v, 'jobs run', name),
-    send: (reason) => requestRun(name, { once: 'request', user: v.picture.cell?.who || 'web UI', ...(reason && { reason }) })
+    send: (reason) => requestRun(name, { once: 'request', user: userOf(v), ...(reason && { reason }) })
       .catch(explainRejection),
-    done: '', stale: 'The job was not started, because the request took too long. Try again.',
+    done: () => '', stale: 'The job was not started, because the request took too long. Try again.',
   };
 }
 
@@ -63,18 +67,28 @@ export function stopQuestion(v, { name, pause }, { host, started, token }) {
     ],
     shell: conch(v, 'locks break', name, `--token ${quoted(token ?? '')} --reason stopped`),
     send: (reason, by) => call('BreakLock', { name, token, reason, by }),
-    done: 'Run stopped.', stale: 'The run has already ended.',
+    done({ picture }) {
+      const last = picture.tables.jobs?.rows.get(name)?.last;
+      return last?.token === token && last?.result !== 'running' ? 'Run stopped.' : '';
+    },
+    stale: 'The run has already ended.',
   };
 }
 
 /** Says what has become of this tab's request for a job, or returns undefined. @param {View} v @param {Job} job */
-export function requestStatus(v, { name, last }) {
-  if (request?.name !== name) return undefined;
-  if (last && BigInt(last.token ?? 0) > request.token) {
-    const verb = last.result === 'running' ? 'started' : last.failed ? 'failed' : last.result;
-    return { text: `The run ${verb} on ${last.host || 'an unknown host'} at ${moment(last.ended ?? last.started, v.now)}.` };
+export function requestStatus(v, { name }) {
+  if (request?.name !== name || request.user !== userOf(v)) return undefined;
+  const { token, granted } = request, deadline = granted + requestTTLMillis + displayLagMillis;
+  const later = [...v.picture.tables.runs?.rows.values() ?? []].filter((r) => BigInt(r.token ?? 0) > token), run = later.at(-1);
+  // The first run after a request ends the request, whatever has started that run.
+  if (run && run.started < deadline) {
+    const host = run.host || 'an unknown host', verb = run.result === 'running' ? 'started' : run.failed ? 'failed' : run.result;
+    if (!run.requestedBy) return { text: `The request started no run: another run started first, on ${host}.`, isWarning: true };
+    return later.length > 1 ? undefined : { text: `The run ${verb} on ${host} at ${moment(run.ended ?? run.started, v.now)}.` };
   }
-  if (v.now - request.granted < requestTTLMillis + displayLagMillis) return { text: 'Waiting for a replica to start the run…', isPending: true };
+  // The replicas take requests again.
+  if (later.some((r) => r.requestedBy)) return undefined;
+  if (v.now < deadline) return { text: 'Waiting for a replica to start the run…', isPending: true };
   return {
     text: `No replica took the request within ${lasting(requestTTLMillis)}. Check that conch cron is running and has a free slot, `
       + 'and that its crontab sets CONCH_ALLOW_RUN=true above the job’s line.',

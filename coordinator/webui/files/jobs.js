@@ -3,11 +3,11 @@
 /** @import { Column, Job, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { legend, stateMark, stateOf, strip } from './jobmarks.js';
-import { missedPeriods, notice, pauseState, relative, schedule } from './jobparts.js';
+import { missedPeriods, nextAttempt, notice, pauseState, relative, schedule, skippedByPause } from './jobparts.js';
 import { hostLink, jobLink } from './links.js';
 import { address } from './route.js';
 import { commands, conch } from './shell.js';
-import { pages, table } from './table.js';
+import { live, pages } from './table.js';
 import { count, moment, withLocalTimes } from './words.js';
 
 const filterLabels = {
@@ -30,7 +30,8 @@ const time = (v, at) => at && html`<span title=${moment(at, v.now)}>${relative(v
 /** @param {View} v @param {Job} job */
 function details(v, job) {
   const reason = job.pause?.reason ? `: ${job.pause.reason}` : '';
-  return [withLocalTimes(job.problem ?? '', v.now), pauseState(v, job) + reason].filter(Boolean).join('; ');
+  const retry = job.retry && `next attempt ${nextAttempt(v, job.retry)}`;
+  return [withLocalTimes(job.problem ?? '', v.now), retry, pauseState(v, job) + reason, skippedByPause(job)].filter(Boolean).join('; ');
 }
 
 /** @type {(v: View) => Column<Job>[]} */
@@ -55,12 +56,11 @@ export const streamRequest = ({ state }) => ({ order: 'urgent', state: state || 
 /** @param {View} v */
 export function draw(v) {
   const { jobs } = v.picture.tables, title = html`<h1 class="hidden">Jobs</h1>`;
-  if (!jobs) return title;
-  const list = [...jobs.rows.values()], empty = v.route.search || v.route.state ? 'No matches in this view.' : 'No jobs.';
+  const list = [...jobs?.rows.values() ?? []], empty = v.route.search || v.route.state ? 'No matches in this view.' : 'No jobs.';
   const example = list.length ? ['Show the runs of a job', conch(v, 'jobs status', list[0].name)]
     : ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')];
   return html`${title}${notice(v)}<div class="toolbar">${filters(v)}${legend(list)}</div>
-    ${list.length ? table(v, 'Jobs', columns(v), list, jobs.keys, 'jobs') : nothing}${pages(v, 'jobs')}
-    ${list.length || v.picture.jobsNotice ? nothing : html`<p class="none">${empty}</p>`}
+    ${live(v, 'jobs', 'Jobs', columns(v), 'jobs')}${pages(v, 'jobs')}
+    ${list.length || !jobs || v.picture.jobsNotice ? nothing : html`<p class="none">${empty}</p>`}
     ${commands(v, [example, ['Check all jobs', conch(v, 'jobs ls', '', '--check')]])}`;
 }

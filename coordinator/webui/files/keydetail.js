@@ -9,8 +9,7 @@ import { breadcrumbs, folderOf, listAddress, preview } from './keyparts.js';
 import { sessionLink } from './links.js';
 import { Query, addressWith, pageLinks } from './query.js';
 import { commands, conch } from './shell.js';
-import { table } from './table.js';
-import { text } from './text.js';
+import { steadyTable } from './table.js';
 import { bytes, count, moment } from './words.js';
 
 /** @typedef {{ record: KeyValue, value: string, lines?: string[] }} Version A binary value has no lines. */
@@ -41,11 +40,8 @@ async function readVersion(key, revision, compacted) {
   if (isCompacted && (!record || BigInt(record.modRevision) > BigInt(revision))) return `Revision ${revision} has been compacted.`;
   if (!record) return revision ? `The key did not exist at revision ${revision}.` : 'The key does not exist.';
   const value = atob(record.value ?? ''), shown = asText(value.slice(0, maxTextBytes), value.length > maxTextBytes);
-  return { record, value, lines: shown?.split(/\r?\n/).map(escapeLine) };
+  return { record, value, lines: shown?.split(/\r?\n/) };
 }
-
-/** Escapes invisible characters, but shows tabs as indentation. @param {string} line */
-const escapeLine = (line) => text(line.replaceAll('\t', '    '));
 
 /** @param {string} name @param {string} value */
 function download(name, value) {
@@ -63,12 +59,9 @@ function valueSection(v, { record, value, lines }) {
   return html`<p class="answer">Version ${record.version}, written at revision ${record.modRevision}. Created at revision ${record.createRevision}.
       ${record.session ? html`Owned by session ${sessionLink(v, record.session)}.` : nothing}</p>
     <h2>Value <small>${value ? bytes(value.length) : 'empty'}${lines ? '' : ', binary'}${limit ? `; showing the first ${limit}` : ''}</small></h2>
-    ${value ? html`<div class="value" role="region" aria-label="Value" tabindex="0">${renderLines(shown)}</div>
+    ${value ? html`<div class="value" role="region" aria-label="Value" tabindex="0">${shown.join('\n')}</div>
       <button class="do" @click=${() => download(v.route.name, value)}>Download</button>` : nothing}`;
 }
-
-/** Renders lines. Templates escape a newline in a string, so the line breaks are elements. @param {string[]} lines */
-const renderLines = (lines) => lines.map((line) => html`${line}<br>`);
 
 /** @type {(v: View, selected: string) => Column<KeyVersion>[]} */
 const columns = (v, selected) => [
@@ -88,7 +81,7 @@ function historySection(v, summary, { total, first, keys, rows }) {
   const revision = revisionParam(v.route, 'revision'), end = first + keys.length;
   const page = (/** @type {string | undefined} */ before) => addressWith('key', { revision, before }, v.route.name);
   return html`<h2>History ${summary.compacted ? html`<small>compacted up to revision ${summary.compacted}</small>` : nothing}</h2>
-    ${keys.length ? table(v, 'History', columns(v, revision || (summary.modified ?? '')), [...rows.values()], keys) : html`<p class="none">No versions are recorded.</p>`}
+    ${keys.length ? steadyTable(v, 'versions', 'History', columns(v, revision || (summary.modified ?? '')), rows) : html`<p class="none">No versions are recorded.</p>`}
     ${pageLinks({ first: page(''), current: page(revisionParam(v.route, 'before')), next: end < total ? page(keys.at(-1)) : undefined },
     ['Newest', 'Newer', 'Older'], keys.length ? `${count(first + 1)} to ${count(end)} of ${count(total)}` : '')}`;
 }

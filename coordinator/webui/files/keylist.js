@@ -11,7 +11,7 @@ import { sessionLink } from './links.js';
 import { Query, filterField, filterForm, focusView, pageLinks } from './query.js';
 import { address } from './route.js';
 import { commands, conch } from './shell.js';
-import { table } from './table.js';
+import { steadyTable } from './table.js';
 import { bytes } from './words.js';
 
 /**
@@ -128,7 +128,7 @@ const columns = (v, folder) => [
 ];
 
 /** @param {Route} route */
-const prefixOf = (route) => unescapeKey(route.params.get('prefix') ?? '');
+const prefixOf = (route) => unescapeKey(route.params.get('prefix') ?? route.search);
 
 /** @param {Route} route */
 export const parent = (route) => listAddress(folderOf(prefixOf(route).slice(0, -1)));
@@ -142,7 +142,7 @@ export function draw(v) {
   return html`<h1 class="hidden">Keys</h1>
     ${filterForm(v, { prefix: escapeKey(prefix) }, filterField('Key prefix', 'prefix', escapeKey(prefix), 'config/'))}
     ${prefix ? breadcrumbs(folder) : nothing}${page.status()}
-    ${entries?.length ? table(v, 'Keys', columns(v, folder), entries, entries.map((e) => e.key)) : nothing}
+    ${entries?.length ? steadyTable(v, 'keys', 'Keys', columns(v, folder), new Map(entries.map((e) => [e.key, e]))) : nothing}
     ${entries?.length === 0 ? html`<p class="none">${first ? 'No more keys.' : prefix ? 'No keys have this prefix.' : 'No keys.'}</p>` : nothing}
     ${pageLinks({ first: listAddress(prefix), current, next: next && listAddress(prefix, next) }, ['First', 'Previous', 'Next'])}
     ${restricted ? html`<p class="none quiet">Only the keys that you have permission to read are listed.</p>` : nothing}

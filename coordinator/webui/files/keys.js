@@ -3,17 +3,26 @@
 
 import { html } from './html.js';
 import { views } from './route.js';
+import { fill } from './search.js';
 
 const off = 'conch-keys-off';
 const allowed = () => !localStorage.getItem(off);
 
 /** What the foot of the page says about keys. */
 export const keys = () => html`<span class="keys"><kbd>/</kbd> search, <kbd>1</kbd>–<kbd>8</kbd> views, <kbd>j</kbd> <kbd>k</kbd> next/previous row,
-  <kbd>Enter</kbd> open, <kbd>b</kbd> break lock, <kbd>Esc</kbd> back</span>
+  <kbd>Enter</kbd> open, <kbd>b</kbd> break the selected holder, <kbd>Esc</kbd> back</span>
   <label class="keys"><input type="checkbox" .checked=${allowed()} @change=${(/** @type {Event} */ e) => {
     if (/** @type {HTMLInputElement} */ (e.target).checked) localStorage.removeItem(off);
     else localStorage.setItem(off, '1');
   }}> Keyboard shortcuts</label>`;
+
+/** Opens the Break dialog for the selected row or, without a selection, for the only holder. Of several holders, it selects the first. */
+function breakSelected() {
+  const scope = document.activeElement?.closest('main tbody tr') ?? document;
+  const buttons = /** @type {NodeListOf<HTMLElement>} */ (scope.querySelectorAll('[data-break]'));
+  if (buttons.length === 1) buttons[0].click();
+  else buttons[0]?.focus();
+}
 
 /**
  * Listens to the keyboard.
@@ -26,6 +35,7 @@ export function singleKeys({ back, draw }) {
     if (e.key === 'Escape') {
       if (at.matches('[type=search]')) at.blur();
       location.hash = back();
+      fill();
       draw();
     }
     if (!allowed() || at.matches('input, textarea, select')) return;
@@ -40,7 +50,7 @@ export function singleKeys({ back, draw }) {
     if (e.key === 'k') rows[Math.max(i - 1, 0)]?.focus();
     if (e.key === 'b') {
       e.preventDefault(); // or it is typed into the dialog
-      /** @type {HTMLElement | null} */ (document.querySelector('[data-break]'))?.click();
+      breakSelected();
     }
   });
 }

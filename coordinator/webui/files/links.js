@@ -16,6 +16,13 @@ export const electionLink = (name) => link('election', name, 'name');
 /** @param {string} name */
 export const jobLink = (name) => link('job', name, 'name');
 
+/**
+ * Lists locks that are requested together. An empty name is a lock that the reader may not see.
+ * @param {{ with?: string[], any?: boolean }} claim
+ */
+export const otherLocks = ({ with: names = [], any }, links = true) => names.map((name, i) => html`${i ? (any ? ' or ' : ' and ') : ''}${
+  !name ? 'another lock' : links ? lockLink(name) : html`<span class="code">${name}</span>`}`);
+
 /** It is text for a reader who may not see sessions. @param {View} v @param {string} id */
 export const sessionLink = (v, id) => (v.picture.cell?.blind ? id : link('session', id, 'code'));
 

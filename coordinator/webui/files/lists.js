@@ -95,7 +95,8 @@ const ofElection = (v) => ({
   act: {
     head: html`<span class="hidden">Action</span>`, class: 'rest',
     show: (e) => (v.acts && e.may && e.session && e.next?.length
-      ? html`<button class="do" @click=${() => v.ask({ does: 'hand over', election: e })} aria-label="Transfer the leadership of ${e.name}">Transfer…</button>` : nothing),
+      ? html`<button class="do" @click=${() => e.next && v.ask({ does: 'transfer', election: e, candidates: e.next, chosen: e.next[0] })}
+        aria-label="Transfer the leadership of ${e.name}">Transfer…</button>` : nothing),
   },
 });
 
@@ -148,7 +149,7 @@ export function sessionTable(v) {
     { head: 'Activity', class: 'sub wrap', show: (s) => belongings(s) },
     {
       head: 'Keep-alive', order: 'urgent', class: 'low', mark: (s) => (s.ends ? 'amber' : 'quiet'),
-      show: (s) => (s.ends ? `expires in ${lasting(s.ends - v.now)}` : 'on time'),
+      show: (s) => (s.expires ? `handle, expires in ${lasting(s.expires - v.now)}` : s.ends ? `expires in ${lasting(s.ends - v.now)}` : 'on time'),
     },
     {
       head: html`<span class="hidden">Action</span>`, class: 'rest',
@@ -164,7 +165,7 @@ export const sessions = (v) => html`<h1 class="hidden">Sessions</h1>${sessionTab
 
 /** What a node does, in a word or two. @param {View} v @param {Node} n */
 function doing(v, n) {
-  if (!n.up) return html`<b class="red">${n.state && n.state !== 'serving' ? n.state : 'down'}</b>`;
+  if (!n.up) return html`<b class="red">down</b>`;
   const since = v.picture.cell?.since;
   const role = n.role === 'leader' && since ? `leader for ${lasting(v.now - since)}` : n.role;
   return html`${role}${n.state && n.state !== 'serving' ? html`, <b class="amber">${n.state}</b>` : nothing}`;
@@ -205,18 +206,16 @@ export function nodes(v) {
 export function cluster(v) {
   const c = v.picture.cell;
   if (!c) return nothing;
-  const down = [...v.picture.tables.nodes?.rows.values() ?? []].find((n) => !n.up);
-  const spare = c.up - Math.floor(c.voters / 2) - 1, of = ofNode(v);
+  const of = ofNode(v), tolerance = c.leader ? `${c.spare} ${c.spare === 1 ? 'node' : 'nodes'}` : 'none without a leader';
   return html`<h1 class="hidden">Cluster</h1>${unguarded(v)}${live(v, 'nodes', 'Nodes', c.part ? [of.name, of.state, of.clients, of.heard] : Object.values(of))}
     <h2>Status</h2>
     <dl>
       ${c.part ? nothing : html`<dt>Data size</dt><dd>${bytes(c.bytes)} of ${bytes(c.quota)} (${Math.round(100 * c.bytes / c.quota)} %). At the quota, new locks are rejected; releases still succeed.</dd>`}
       <dt>Revision</dt><dd>${v.picture.revision} (${c.kept ? `compacted up to ${c.kept}` : 'not compacted'})</dd>
-      <dt>Failure tolerance</dt><dd>${spare < 0 ? html`<b class="red">Quorum is lost: locks cannot be acquired or released.</b>`
-        : `${spare} ${spare === 1 ? 'node' : 'nodes'} (${c.up} of ${c.voters} up)`}</dd>
+      <dt>Failure tolerance</dt><dd>${c.quorumLoss ? html`<b class="red">Quorum is lost</b>` : tolerance} (${c.up} of ${c.voters} up)</dd>
     </dl>
     ${c.part ? nothing : commands(v, [
     ['Run a health check', conch(v, 'status', '', '--check')], ['Save a backup', conch(v, 'snapshot save', 'backup.snap')],
-    down && [`Replace ${down.name} if its data is lost`, conch(v, 'members replace', down.name)], ['Show the audit log', conch(v, 'audit')],
+    ['Show the audit log', conch(v, 'audit')],
   ])}`;
 }

@@ -2,9 +2,9 @@
 
 /** @import { Column, Holder, LockFact, Tenure, View, Wait, Waiter } from './types.js' */
 import { html, nothing } from './html.js';
-import { lockLink, owner, sessionLink } from './links.js';
+import { otherLocks, owner, sessionLink } from './links.js';
 import { heldVeryLong, holders, mode } from './lists.js';
-import { address, lists } from './route.js';
+import { address, lists, originOf } from './route.js';
 import { commands, conch } from './shell.js';
 import { awaitedSentence, stoppingTable } from './stopping.js';
 import { live, pages, table } from './table.js';
@@ -50,7 +50,7 @@ function answer(v, l) {
 
 /** What a holder waits for itself. @param {View} v @param {Wait} w */
 function awaits(v, w) {
-  const names = w.names.map((n, i) => html`${i ? (w.any ? ' or ' : ' and ') : ''}${n ? lockLink(n) : 'another lock'}`);
+  const names = otherLocks({ with: w.names, any: w.any });
   return html`, ${w.under ? 'waiting' : 'session is waiting'} for ${names} (${lasting(v.now - w.since)})`;
 }
 
@@ -73,14 +73,15 @@ function held(v, l) {
     ...person(v).filter((c) => !c.optional || c === identity), // the other optional columns are labels
     {
       head: 'State', class: 'sub wrap', mark: (h) => (h.ends ? 'amber' : ''),
-      show: (h) => html`${liveness(v, h)}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${h.with.map((n, i) => html`${i ? ', ' : ''}${lockLink(n)}`)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
+      show: (h) => html`${liveness(v, h)}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${otherLocks(h)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
     },
+    { head: 'Permits', optional: true, class: 'right rest', show: (h) => h.permits },
     { head: 'Held for', class: 'right top', show: (h) => lasting(v.now - h.since) },
     { head: 'Token', class: 'code rest', show: (h) => h.token },
     {
       head: html`<span class="hidden">Action</span>`, class: 'low',
       show: (h) => (v.acts && h.may
-        ? html`<button class="do bad" data-break @click=${() => v.ask({ does: 'break', name: l.name, holder: h, next: l.next ?? '', others: (l.holders ?? 1) - 1 })}>Break…</button>` : nothing),
+        ? html`<button class="do bad" data-break @click=${() => v.ask({ does: 'break', name: l.name, holder: h })}>Break…</button>` : nothing),
     },
     { head: html`<span class="hidden">Labels</span>`, optional: true, class: 'labels full', label: 'Labels', show: labelList },
   ];
@@ -88,13 +89,19 @@ function held(v, l) {
     ${v.acts && !l.may ? html`<p class="quiet">Breaking this lock requires the break permission on its name.</p>` : nothing}` : nothing;
 }
 
-/** The waiters of a lock, or the candidates of an election. @param {View} v */
-export function queue(v) {
+/** What a waiter has requested. @type {Column<Waiter>[]} */
+const request = [
+  { head: 'Mode', class: 'full', label: 'mode', show: (w) => (w.permits ? `${count(w.permits)} ${w.permits === 1 ? 'permit' : 'permits'}` : w.mode) },
+  { head: 'Other locks', optional: true, class: 'full wrap', show: (w) => w.with && html`${w.any ? 'or else' : 'also needs'} ${otherLocks(w)}` },
+];
+
+/** The waiters of a lock, or the candidates of an election. @param {View} v @param {Column<Waiter>[]} terms what each has requested */
+export function queue(v, terms) {
   const t = v.picture.tables.queue, place = new Map(t?.keys.map((k, i) => [t.rows.get(k), t.first + i + 1]));
   const [first, ...others] = /** @type {Column<Waiter>[]} */ (person(v));
   /** @type {Column<Waiter>[]} */
   const columns = [
-    { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others,
+    { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others, ...terms,
     { head: 'Wait time', class: 'right top', show: (w) => lasting(v.now - w.since) },
     { head: 'Times out', optional: true, class: 'quiet sub', label: 'times out', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
   ];
@@ -139,7 +146,7 @@ export function past(v, verb) {
 /** The way back to the list, and the name of what a view is about. @param {View} v @param {string} [note] */
 export function title(v, note) {
   const list = lists[v.route.view];
-  return html`<p><a class="up" href=${address({ view: list, search: v.route.search })}>${list}</a></p>
+  return html`<p><a class="up" href=${originOf(v.route) ?? address({ view: list })}>${list}</a></p>
     <h1 class="title">${v.route.view === 'session' ? 'session ' : ''}${v.route.name}${note ? html` <small>${note}</small>` : nothing}</h1>`;
 }
 
@@ -149,7 +156,7 @@ export function lock(v) {
   if (l?.name !== name) return title(v);
   return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}
     <p class="answer" role="status">${v.told}</p>
-    ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting ? html`<h2>Queue</h2>${queue(v)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
+    ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting ? html`<h2>Queue</h2>${queue(v, request)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
     ${commands(v, [
     ['Watch this lock', conch(v, 'locks watch', name)], ['Show the history', conch(v, 'locks history', name)],
     !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],

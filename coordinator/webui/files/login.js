@@ -5,14 +5,18 @@
 import { arrive, forget, leave, possible, renewed } from './account.js';
 import { ask, reason } from './ask.js';
 import { html, nothing } from './html.js';
-import { cell } from './route.js';
+import { cell, pageOf } from './route.js';
+import { findToken, looksLikeToken, tokenID } from './secret.js';
 
 // Each cell has its own identities.
-const key = `conch-login${cell && '/' + cell}`, renewal = `conch-renewal${cell && '/' + cell}`;
+const keyOf = (/** @type {string} */ name) => (name && name !== 'default' ? `conch-login/${name}` : 'conch-login');
+const key = keyOf(cell), renewal = `conch-renewal${cell && '/' + cell}`;
 /** How long somebody stays logged in. */
 const lasts = 12 * 3600e3;
 /** How long the node has to renew a login until the page asks again. */
 const patience = 15e3;
+/** How long the page waits before it tries again to revoke a token. */
+const revokeRetryMillis = 2000;
 
 /** Whether somebody has logged in here. */
 export const loggedIn = () => sessionStorage.getItem(key) !== null;
@@ -25,7 +29,7 @@ export async function authorization() {
 }
 
 /** The header for the cell default, with the login that this tab has there, if any. */
-export const authorizationInDefault = () => header('conch-login');
+export const authorizationInDefault = () => header(keyOf(''));
 
 /** @param {string} stored @returns {Record<string, string>} */
 function header(stored) {
@@ -33,14 +37,34 @@ function header(stored) {
   return token && Date.now() < Number(until) ? { Authorization: `Bearer ${token}` } : {};
 }
 
-/** @param {string} token @param {number} until */
-const keep = (token, until) => sessionStorage.setItem(key, `${until} ${token}`);
+/**
+ * @param {string} token
+ * @param {number} until
+ * @param {{ isIssued?: boolean, stored?: string }} [options] isIssued says that the node has issued the token for this login
+ */
+const keep = (token, until, { isIssued, stored = key } = {}) => sessionStorage.setItem(stored, `${until} ${token}${isIssued ? ' issued' : ''}`);
 
-/** Forgets who is there. */
+/** Why the token of the last login is not revoked yet, or ''. */
+let revokeError = '';
+
+/** Revokes a token, and tries again until the node has confirmed that the token is invalid. @param {string} token */
+async function revoke(token) {
+  const changes = [{ item: { credential: { id: tokenID(token) } }, remove: true }];
+  revokeError = await ask('conch.v1.Conch/ChangeRights', { changes }, { Authorization: `Bearer ${token}` })
+    .then(() => '', (e) => (e.code === 'UNAUTHENTICATED' ? '' : reason(e)));
+  if (revokeError) setTimeout(revoke, revokeRetryMillis, token);
+}
+
+/** Warns that a copy of the tab may still be logged in. */
+export const logoutNotice = () => (revokeError ? html`<p class="banner" role="alert"><b class="amber">The cluster has not confirmed the logout.</b>
+  Keep this tab open, or the login stays valid until an hour after its last use. ${revokeError}</p>` : nothing);
+
+/** Ends the login. A token that the user has pasted stays valid, because programs may use it too. */
 export function logout() {
-  const r = renewing();
+  const r = renewing(), [, token, isIssued] = (sessionStorage.getItem(key) ?? '').split(' ');
   sessionStorage.removeItem(key);
   sessionStorage.removeItem(renewal);
+  if (isIssued) revoke(token);
   if (r) forget(r.account).catch(() => {}); // it ends by itself, too
 }
 
@@ -88,8 +112,15 @@ export async function comeBack() {
   }
 }
 
+/** Logs in with the token in a text. The URL of another cell opens that cell's page. @param {string} text */
+function enterWithToken(text) {
+  const { token, cell: target = cell } = findToken(text);
+  keep(token, Date.now() + lasts, { stored: keyOf(target) });
+  if (keyOf(target) !== key) location.assign(pageOf(target));
+}
+
 /**
- * Logs in with a name and password, or without a name with an access token.
+ * Logs in with a name and password, or with an access token. A token is never sent as a name, which the node may log.
  * @param {HTMLFormElement} form
  * @param {() => void} then
  */
@@ -99,7 +130,14 @@ async function enter(form, then) {
   field('token').value = '';
   wrong = '';
   try {
-    keep(identity ? (await ask('conch.v1.Conch/Login', { identity, password: secret })).token : secret.trim(), Date.now() + lasts);
+    if (looksLikeToken(identity)) {
+      field('identity').value = '';
+      enterWithToken(identity);
+    } else if (!identity || looksLikeToken(secret)) {
+      enterWithToken(secret);
+    } else {
+      keep((await ask('conch.v1.Conch/Login', { identity, password: secret })).token, Date.now() + lasts, { isIssued: true });
+    }
   } catch (e) {
     wrong = reason(e);
   }
@@ -142,7 +180,7 @@ export const loginForm = (why, then, redraw) => html`
     ${accounts(redraw)}
     <label for="identity">User name (leave empty for an access token)</label>
     <input id="identity" name="identity" autocomplete="username" autocapitalize="none" spellcheck="false" maxlength="256">
-    <label for="token">Password or access token</label>
+    <label for="token">Password, access token, or the output of conch access</label>
     <input id="token" name="token" type="password" autocomplete="current-password" required>
     <button class="button">Log in</button>
     <p class="quiet">You stay logged in for up to 12 hours, in this tab only.</p>

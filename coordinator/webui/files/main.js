@@ -8,7 +8,9 @@
 //   ondemand.js  loads the other views when they are opened
 //   links.js, shell.js   names as links, and in commands to copy
 //   login.js     who is at this tab, by a password or token, or by account.js with the account at a provider
-//   actions.js   the dialog that confirms an action, and the request by ask.js; pause.js and jobrun.js have the actions for jobs
+//   secret.js    finds the token in what was pasted
+//   actions.js   the dialog that confirms an action, and the request by ask.js; transfer.js, pause.js and jobrun.js have further actions
+//   outcome.js   the message about the last action
 //   away.js      what happens when the node is gone
 //   html.js      templates, whose text is made safe to look at by text.js
 //   render.js, template.js   the renderer and its parser
@@ -16,6 +18,7 @@
 
 /** @import { Connection, Picture, Tenure, View } from './types.js' */
 import { Dialog, call } from './actions.js';
+import { reason } from './ask.js';
 import { banner } from './away.js';
 import { election, host, session } from './details.js';
 import { header, names, unguarded } from './head.js';
@@ -23,46 +26,52 @@ import { keys, singleKeys } from './keys.js';
 import { cluster, elections, locks, sessions } from './lists.js';
 import { html, nothing, render } from './html.js';
 import { lock } from './lock.js';
-import { comeBack, loggedIn, loginForm, logout, renew } from './login.js';
+import { comeBack, loggedIn, loginForm, logout, logoutNotice, renew } from './login.js';
 import { loadView, onDemandView } from './ondemand.js';
+import { forgetOutcome, outcomeText } from './outcome.js';
 import { overview } from './overview.js';
-import { address, cell, lists, route } from './route.js';
+import { address, cell, lists, originOf, rememberList, route } from './route.js';
 import { fill, settle } from './search.js';
 import { follow } from './stream.js';
-import { text } from './text.js';
+import { readable } from './text.js';
 import { zone } from './words.js';
 
 const draws = /** @type {Record<string, (v: View) => unknown>} */ ({ overview, locks, lock, elections, election, sessions, session, host, cluster });
 
+/** @type {Picture} */
+const noPicture = { now: 0, at: 0, revision: '', query: '', tables: {} };
+/** @type {View['history'] & { of: string }} */
+const noHistory = { name: '', tenures: [], failed: '', of: '' };
+
 const ready = comeBack(); // which first puts the address right
 let current = route();
-/** @type {Picture} */
-let picture = { now: 0, at: 0, revision: '', tables: {} };
+let picture = noPicture;
 /** @type {Connection} */
 let connection = { state: 'opening', message: '', status: 0 };
 let since = performance.now(); // when that began
-let told = '';
-/** @type {View['history'] & { of: string }} */
-let history = { name: '', tenures: [], failed: '', of: '' };
+let history = noHistory;
 let asked = 0; // when it was last asked for the history
 let stop = new AbortController();
 let fresh = false; // the picture is of the present address
 let left = ''; // the address that somebody has just come back from
 
-const dialog = new Dialog(draw, (done) => { told = done; });
+const dialog = new Dialog(draw);
 
 /** The time of the node; it stands still while nothing is heard of it. */
 const now = () => picture.now + (connection.state === 'live' ? performance.now() - picture.at : 0);
 
 function view() {
   const c = picture.cell;
-  return /** @type {View} */ ({
-    route: current, picture, now: now(), acts: connection.state === 'live' && !!c?.leader, ask: (a) => dialog.open(a), told, history, redraw: draw,
-  });
+  /** @type {View} */
+  const v = {
+    route: current, picture, now: now(), acts: connection.state === 'live' && !!c?.leader, ask: (a) => dialog.open(a), told: '', history, redraw: draw,
+  };
+  return { ...v, told: outcomeText(v) };
 }
 
 /** Follows what the address says. */
 async function open() {
+  rememberList(current);
   stop.abort();
   fresh = false;
   if (document.hidden) return;
@@ -73,7 +82,7 @@ async function open() {
     if (state.state !== connection.state) since = performance.now();
     connection = state;
     fresh = state.state === 'live';
-    if (state.status === 401) logout();
+    if (state.status === 401) forgetUser();
     remember();
     draw();
   }, onDemandView(current.view)?.streamRequest?.(current));
@@ -87,20 +96,31 @@ async function remember() {
   const of = [view, name, shown.token ?? picture.revision, ...picture.tables.holders?.keys ?? []].join('\n');
   if (history.of === of || history.name === name && performance.now() - asked < 2000) return; // the next event asks again
   asked = performance.now();
-  history = { ...(history.name === name ? history : { tenures: [], failed: '' }), name, of };
+  history = { ...history, name, of };
   try {
     const answer = /** @type {{ tenures?: Tenure[], nextPage?: string }} */ (await call(view === 'lock' ? 'LockHistory' : 'ElectionHistory', { name, limit: 40 }));
     if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], hasOlder: !!answer.nextPage, failed: '' };
   } catch (e) {
-    const { code, message } = /** @type {Error & { code?: string }} */ (e);
-    if (history.of === of) history = { name, of, tenures: [], failed: code?.endsWith('NOT_FOUND') ? 'No history is available.' : message };
+    const isFinal = /** @type {{ code?: string }} */ (e).code?.endsWith('NOT_FOUND'); // After any other error, the next event asks again.
+    if (history.of === of) history = { ...noHistory, name, of: isFinal ? of : '', failed: isFinal ? 'No history is available.' : reason(e) };
   }
   draw();
 }
 
-function leave() {
+/** Ends the login, and drops all that its user has seen or begun. */
+function forgetUser() {
   logout();
+  picture = noPicture;
+  history = noHistory;
+  dialog.close();
+  forgetOutcome();
+}
+
+function leave() {
+  forgetUser();
+  connection = { state: 'opening', message: '', status: 0 };
   open();
+  draw();
 }
 
 function body() {
@@ -113,8 +133,8 @@ function body() {
 
 function draw() {
   const v = view(), c = picture.cell;
-  document.title = `${text(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${text(cell)}`}`;
-  render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}
+  document.title = `${readable(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${readable(cell)}`}`;
+  render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}${logoutNotice()}
     <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${c?.omitted
       ? html`<p class="warning"><span><b class="amber">There are too many locks to list.</b> Lists and searches omit some locks without waiters. Use <code>conch locks ls</code> to see all locks.</span></p>`
       : nothing}${body()}</main>
@@ -136,27 +156,30 @@ function back() {
 function go(e) {
   const before = current;
   current = route();
-  told = '';
-  if (before.view !== current.view || before.name !== current.name) {
-    picture = { ...picture, tables: {} };
-    history = { name: '', tenures: [], failed: '', of: '' };
-  }
+  dialog.close();
+  forgetOutcome();
+  const isOtherView = before.view !== current.view || before.name !== current.name, isOtherPage = before.first !== current.first;
+  const hasOtherRows = isOtherView || isOtherPage || before.search !== current.search || before.state !== current.state;
+  if (isOtherView) history = noHistory;
+  if (hasOtherRows) picture = { ...picture, tables: {} };
   open();
   draw();
   fill();
-  if (before.view === current.view && before.name === current.name) return;
-  scrollTo(0, 0);
-  if (document.activeElement?.id === 'search') return;
-  document.querySelector('main')?.focus();
+  if (hasOtherRows) scrollTo(0, 0);
+  if (!(isOtherView || isOtherPage) || document.activeElement?.id === 'search') return;
+  document.querySelector('main')?.focus({ preventScroll: true });
   left = current.name ? '' : e.oldURL;
   back();
 }
+
+/** Returns the address that Esc opens. */
+const parent = () => originOf(current) ?? onDemandView(current.view)?.parent?.(current) ?? address({ view: lists[current.view] ?? current.view });
 
 document.body.replaceChildren();
 addEventListener('hashchange', go);
 addEventListener('redraw', draw);
 document.addEventListener('visibilitychange', open);
-singleKeys({ back: () => onDemandView(current.view)?.parent?.(current) ?? address(current.name ? { view: lists[current.view], search: current.search } : { view: current.view }), draw });
+singleKeys({ back: parent, draw });
 setInterval(() => {
   draw();
   renew().then((done) => { if (done) open(); }); // with the new token, before the node ends the stream of the old one

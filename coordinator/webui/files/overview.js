@@ -9,23 +9,28 @@ import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { live } from './table.js';
 import { colour } from './tenures.js';
-import { bytes, count, lasting, moment, took, withLocalTimes } from './words.js';
+import { bytes, count, lasting, moment, sentence, took, withLocalTimes } from './words.js';
 
-/** How many more nodes may fail. @param {number} spare */
-const spare = (spare) => ['The cluster cannot tolerate another node failure.', 'The cluster tolerates 1 more node failure.'][spare]
-  ?? `The cluster tolerates ${spare} more node failures.`;
+/** Returns the state of a node that is up but unhealthy, or undefined. @param {View} v @param {Look} l */
+const nodeState = (v, l) => (l.what === 'node' ? v.picture.tables.nodes?.rows.get(l.name ?? '')?.state : undefined);
+
+/** @param {View} v @param {Look} l */
+function describeNode(v, l) {
+  if (nodeState(v, l)) return `Up, but ${nodeState(v, l)}.`;
+  return `Unreachable${l.since ? ` for ${lasting(v.now - l.since)}` : ` since ${v.picture.cell?.node} started`}.`;
+}
 
 /**
- * What each line says: a word or two in a colour, the view with more, and the sentence.
+ * What each line says: a word or two in a colour, the view with more, and the facts. The node adds the advice of conch status.
  * @type {Record<string, { word: string, colour: string, view: string, says: (v: View, l: Look) => unknown }>}
  */
 const kinds = {
-  node: { word: 'node down', colour: 'red', view: 'cluster', says: (v, l) => `Unreachable${l.since ? ` for ${lasting(v.now - l.since)}` : ` since ${v.picture.cell?.node} started`}. ${spare(l.spare)}` },
-  differs: { word: 'data mismatch', colour: 'red', view: 'cluster', says: () => 'The node stopped because its data differs from the other nodes. Replace it with conch members replace.' },
-  disk: { word: 'low disk space', colour: 'red', view: 'cluster', says: (_, l) => `${bytes(l.free ?? 0)} free. A node with a full disk cannot store writes.` },
-  memory: { word: 'low memory', colour: 'red', view: 'cluster', says: () => 'The node is near its memory limit. The cluster rejects requests that add data.' },
-  quota: { word: 'near quota', colour: 'red', view: 'cluster', says: () => 'The data size is near the quota. At the quota, new locks are rejected; releases still succeed.' },
-  clock: { word: 'clock skew', colour: 'amber', view: 'cluster', says: () => 'The node’s clock differs from the other nodes. Locks are not affected, but displayed times may be wrong.' },
+  node: { word: 'node down', colour: 'red', view: 'cluster', says: describeNode },
+  differs: { word: 'data mismatch', colour: 'red', view: 'cluster', says: () => 'The node stopped because its data differs from the other nodes.' },
+  disk: { word: 'low disk space', colour: 'red', view: 'cluster', says: (_, l) => `${bytes(l.free ?? 0)} free.` },
+  memory: { word: 'low memory', colour: 'red', view: 'cluster', says: () => 'The node is near its memory limit.' },
+  quota: { word: 'near quota', colour: 'red', view: 'cluster', says: () => 'The data size is near the quota, at which new locks are rejected.' },
+  clock: { word: 'clock skew', colour: 'amber', view: 'cluster', says: () => 'The node’s clock differs from the other nodes.' },
   held: {
     word: 'long hold', colour: 'amber', view: 'lock',
     says: (v, l) => `Held${l.host ? ` by ${l.host}` : ''} for ${lasting(v.now - (l.since ?? 0))} (typically ${took(l.usual ?? 0)}). ${l.waiting ? `${count(l.waiting)} waiting.` : ''}`,
@@ -49,13 +54,13 @@ const kinds = {
   'client-ca': { word: 'client CA', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   certificate: {
     word: 'certificate', colour: 'amber', view: 'cluster',
-    says: (v, l) => l.text || `${(l.ends ?? 0) > v.now ? `Expires in ${lasting((l.ends ?? 0) - v.now)}, on` : 'Expired on'} ${moment(l.ends ?? 0, v.now).slice(0, -3)}. Run conch certs renew on the machine that has the CA keys.`,
+    says: (v, l) => l.text || `${(l.ends ?? 0) > v.now ? `Expires in ${lasting((l.ends ?? 0) - v.now)}, on` : 'Expired on'} ${moment(l.ends ?? 0, v.now).slice(0, -3)}.`,
   },
 };
 
-/** @type {Column<Look>[]} */
-const whatAndWhere = [
-  { head: 'Warning', mark: (l) => kinds[l.what]?.colour ?? 'red', show: (l) => html`<b>${kinds[l.what]?.word ?? l.what}</b>` },
+/** @type {(v: View) => Column<Look>[]} */
+const whatAndWhere = (v) => [
+  { head: 'Warning', mark: (l) => kinds[l.what]?.colour ?? 'red', show: (l) => html`<b>${nodeState(v, l) ? 'node unhealthy' : kinds[l.what]?.word ?? l.what}</b>` },
   {
     head: 'Resource', class: 'top wrap',
     show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '')
@@ -68,7 +73,7 @@ const whatAndWhere = [
 
 /** Omits a job's name and the command for its status, because the row links to the job. @param {View} v @param {Look} l */
 const shortText = (v, { what, name, text }) => (what === 'job' && name && text
-  ? withLocalTimes(text.replace(`job ${name} `, '').replace(/: see conch jobs .*/, ''), v.now) : text);
+  ? withLocalTimes(text.replace(/^job ("(\\.|[^"\\])*"|\S+) /, '').replace(/: see conch jobs .*/, ''), v.now) : text);
 
 /** The locks that are free again. @param {View} v */
 function recent(v) {
@@ -93,11 +98,11 @@ export function overview(v) {
   if (!c) return nothing;
   return html`
     <h1 class="hidden">Overview</h1>
-    <p>${c.leader ? html`Raft leader: <b>${c.leader}</b>. ` : nothing}${c.up} of ${c.voters} nodes are up.${c.part ? nothing : ` Data size: ${bytes(c.bytes)} of ${bytes(c.quota)}.`}</p>
+    <p>${c.leader ? html`Raft leader: <b>${c.leader}</b>. ` : nothing}${c.up} of ${c.voters} ${c.voters === 1 ? 'node' : 'nodes'} ${c.up === 1 ? 'is' : 'are'} up.${c.part ? nothing : ` Data size: ${bytes(c.bytes)} of ${bytes(c.quota)}.`}</p>
     ${c.exposed ? nothing : unguarded(v)}
     ${v.picture.tables.look?.total ? html`<h2>Warnings</h2>
       ${live(v, 'look', 'Warnings', [
-    ...whatAndWhere, { head: 'Details', class: 'full wrap', show: (l) => shortText(v, l) ?? kinds[l.what]?.says(v, l) },
+    ...whatAndWhere(v), { head: 'Details', class: 'full wrap', show: (l) => shortText(v, l) ?? html`${kinds[l.what]?.says(v, l)} ${sentence(l.advice)}` },
   ], 'look')}` : nothing}
     <div class="two">
       <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}</section>

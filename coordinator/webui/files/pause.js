@@ -1,6 +1,7 @@
 // Pausing and resuming a job. The node prepares the new record, and the browser writes the record with the same transaction as the CLI.
 
 /** @import { Job, Question, View } from './types.js' */
+import { maxReasonBytes } from './actions.js';
 import { ask, reason as describeError } from './ask.js';
 import { html } from './html.js';
 import { authorization } from './login.js';
@@ -8,23 +9,21 @@ import { conch, quoted } from './shell.js';
 
 /** How often a change is tried while runs keep changing the record, or the node is behind. */
 const maxAttempts = 5;
-/** The longest reason in an audit event. Like the CLI, the dialog omits the pause's duration if the duration does not fit. */
-const maxReasonBytes = 256;
 
 /**
- * @param {{ name: string, resume: boolean, for: number, reason: string }} change
+ * @param {{ name: string, resume: boolean, for: number, reason: string, pause?: string }} change
  * @param {{ action: string, reason: string, by: string }} jobAudit
- * @returns {Promise<void>}
+ * @returns {Promise<string>} the ID of the new pause, or ''
  */
 async function changeJob(change, jobAudit, attempt = 1) {
   const headers = await authorization();
-  const { key, value, modRevision } = await ask('page/pause-plan', change, headers).catch((e) => {
+  const { key, value, modRevision, pause } = await ask('page/pause-plan', change, headers).catch((e) => {
     throw Object.assign(new Error(`Nothing was changed: ${describeError(e)}`), { code: 'REJECTED' });
   });
   const txn = { compares: [{ target: 'MOD', key, number: modRevision }], success: [{ put: { key, value } }], jobAudit };
-  if ((await ask('conch.v1.Conch/Txn', txn, headers)).succeeded) return;
+  if ((await ask('conch.v1.Conch/Txn', txn, headers)).succeeded) return pause;
   if (attempt === maxAttempts) throw Object.assign(new Error('The job’s record keeps changing. Try again.'), { code: 'REJECTED' });
-  await changeJob(change, jobAudit, attempt + 1);
+  return changeJob(change, jobAudit, attempt + 1);
 }
 
 /**
@@ -48,10 +47,15 @@ export function pauseQuestion(a, v) {
       : ['All machines skip the job. Skipped periods do not count as missed.', 'A run in progress continues, and manual runs still work.'],
     shell: conch(v, `jobs ${action}`, name, length && `--for ${quoted(length)}`),
     send(reason, by) {
+      // Like the CLI, the dialog omits the pause's duration from the audit event if the duration does not fit.
       const timed = reason ? `${reason} (for ${length})` : `for ${length}`;
       const audited = length && new TextEncoder().encode(timed).length <= maxReasonBytes ? timed : reason;
-      return changeJob({ name, resume: !!pause, for: a.hours * 3_600_000, reason }, { action, reason: audited, by });
+      return changeJob({ name, resume: !!pause, for: a.hours * 3_600_000, reason, pause: pause?.id }, { action, reason: audited, by });
     },
-    done: `Job ${action}d.`, stale: 'The job no longer exists.',
+    done({ picture }, id) {
+      const job = picture.tables.jobs?.rows.get(name);
+      return job && (job.pause?.id ?? '') === id ? `Job ${action}d.` : '';
+    },
+    stale: 'The job no longer exists.',
   };
 }

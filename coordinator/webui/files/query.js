@@ -59,7 +59,7 @@ export class Query {
   /** Renders the error, or that the first read is in progress. */
   status() {
     if (this.error) return html`<p class="none red path" role="alert">${this.error}</p>`;
-    return this.result === undefined ? html`<p class="none" role="status">Loading…</p>` : nothing;
+    return this.result === undefined ? html`<p class="none" role="status" data-loading>Loading…</p>` : nothing;
   }
 }
 

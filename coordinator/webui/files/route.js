@@ -33,6 +33,17 @@ export function route() {
   };
 }
 
+/** The list that was open last, with its search, filter, order and page. */
+let lastList = { view: '', address: '' };
+
+/** Remembers the address of a view that is a list. @param {Route} current */
+export function rememberList({ view, name }) {
+  if (!name) lastList = { view, address: location.hash };
+}
+
+/** Returns the address of the list that the user has left for the view of one of its objects, or undefined. @param {Route} current */
+export const originOf = ({ view }) => (lists[view] === lastList.view ? lastList.address : undefined);
+
 /**
  * The address of a view; what is left out is as at first.
  * @param {Partial<Route>} to

@@ -72,7 +72,7 @@ export async function follow(route, picture, signal, tell, overrides) {
       method: 'POST', body, headers: { 'Content-Type': 'application/json', ...who }, signal: attempt.signal, cache: 'no-store',
     }).catch(() => undefined);
     if (response?.ok && response.body) {
-      picture = { ...picture, lock: undefined, election: undefined, session: undefined, key: undefined, tables: {} }; // the first event has all rows
+      picture = { ...picture, lock: undefined, election: undefined, session: undefined, key: undefined, query: body, tables: {} }; // the first event has all rows
       const stream = events(response.body);
       for (let event; (event = await stream.next().then((e) => e.value, () => undefined));) {
         clearTimeout(timer);

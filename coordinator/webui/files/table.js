@@ -41,13 +41,13 @@ export function table(v, label, columns, rows, keys, kind = '', gone = () => fal
     <thead role="rowgroup"><tr role="row">${columns.map((c) => keyed(all.indexOf(c), head(v, c)))}</tr></thead>
     <tbody role="rowgroup">${rows.map((r, row) => keyed(keys[row], html`<tr role="row">${columns.map((c, i) => keyed(all.indexOf(c), html`
       <td role="cell" class="${c.class ?? ''} ${c.mark?.(r) ?? ''}" data-label=${c.label ?? nothing}>${
-        gone(r) ? (i ? '' : html`${c.show(r)} <small>removed</small>`) : c.show(r) || ''}</td>`))}</tr>`))}</tbody>
+        gone(r) ? (i ? '' : html`${c.show(r)} <small>no longer listed</small>`) : c.show(r) || ''}</td>`))}</tr>`))}</tbody>
   </table>`;
 }
 
 /**
- * What a table showed last, by its name.
- * @type {Map<string, { of: string, keys: string[], rows: Map<string, any> }>}
+ * What a table showed last, by its name, and the query that those rows answered.
+ * @type {Map<string, { query: string, rows: Map<string, any> }>}
  */
 const shown = new Map();
 
@@ -55,8 +55,35 @@ const shown = new Map();
 const busy = (/** @type {string} */ name) => !!document.querySelector(`[data-table="${name}"] tbody:is(:hover, :focus-within)`);
 
 /**
- * A table of the stream. Its rows keep their places while somebody points at one or has the focus
- * there; a button then offers the new order.
+ * A table whose rows keep their places while somebody points at one or has the focus there; a button then offers the new order.
+ * The result of another query replaces the rows at once.
+ * @template R
+ * @param {View} v
+ * @param {string} name
+ * @param {string} label
+ * @param {Column<R>[]} columns
+ * @param {Map<string, R>} current the rows by their keys, in order
+ * @param {string} [kind]
+ */
+export function steadyTable(v, name, label, columns, current, kind) {
+  const query = `${v.picture.query} ${v.picture.cell?.reading}`, last = shown.get(name);
+  const isFrozen = last?.query === query && busy(name);
+  const rows = isFrozen ? new Map([...last.rows].map(([key, row]) => [key, current.get(key) ?? row])) : current;
+  shown.set(name, { query, rows });
+  const keys = [...rows.keys()], listed = new Set(current.values());
+  const moved = [...current.keys()].filter((key, i) => key !== keys[i]).length || keys.length - current.size;
+  const reorder = () => {
+    shown.delete(name);
+    v.redraw();
+  };
+  return html`<div data-table=${name}>
+    ${table(v, label, columns, [...rows.values()], keys, kind, (r) => !listed.has(r))}
+    <p class="moved" role="status">${moved ? html`<button class="button" @click=${reorder}>Update order (${count(moved)} ${moved === 1 ? 'change' : 'changes'})</button>` : nothing}</p>
+  </div>`;
+}
+
+/**
+ * A steady table of the stream.
  * @template {keyof Rows} K
  * @param {View} v
  * @param {K} name
@@ -65,24 +92,8 @@ const busy = (/** @type {string} */ name) => !!document.querySelector(`[data-tab
  * @param {string} [kind]
  */
 export function live(v, name, label, columns, kind) {
-  const now = /** @type {Table<Rows[K]> | undefined} */ (v.picture.tables[name]);
-  if (!now?.total) return nothing;
-  const of = JSON.stringify(v.route), last = shown.get(name);
-  let { keys } = now, moved = 0;
-  if (last?.of === of && busy(name)) {
-    ({ keys } = last);
-    moved = now.keys.filter((key, i) => key !== keys[i]).length || Math.max(0, keys.length - now.keys.length);
-  }
-  const rows = new Map(keys.map((key) => [key, now.rows.get(key) ?? last?.rows.get(key)])), current = new Set(now.rows.values());
-  shown.set(name, { of, keys, rows });
-  const reorder = () => {
-    shown.delete(name);
-    v.redraw();
-  };
-  return html`<div data-table=${name}>
-    ${table(v, label, columns, [...rows.values()], [...rows.keys()], kind, (r) => !current.has(r))}
-    <p class="moved" role="status">${moved ? html`<button class="button" @click=${reorder}>Update order (${count(moved)} ${moved === 1 ? 'change' : 'changes'})</button>` : nothing}</p>
-  </div>`;
+  const t = /** @type {Table<Rows[K]> | undefined} */ (v.picture.tables[name]);
+  return t?.total ? steadyTable(v, name, label, columns, t.rows, kind) : nothing;
 }
 
 /**

@@ -5,6 +5,8 @@ const ranges = (list) => list.split(' ').map((part) => part.split('-').map((c) =
 
 // Cannot be seen, or change the order or the form of others.
 const hidden = ranges('0-1f 7f-a0 ad 34f 61c 115f-1160 1680 17b4-17b5 180b-180f 2000-200f 2028-202f 205f-206f 2800 3000 3164 d800-f8ff fe00-fe0f feff ffa0 fff0-ffff 13430-1343f 1bca0-1bca3 1d159 1d173-1d17a e0000-10ffff');
+// Spaces that people type, and that are wide enough to be seen.
+const spaces = ranges('a0 2002-2009 202f 3000');
 // Letters that take another form beside a joiner.
 const joining = ranges('620-8ff 900-109f 1780-17b3 17b6-180a 1810-18af');
 // Can be joined to others, and have a form with colours and one without.
@@ -41,16 +43,23 @@ function escaped(c) {
 /**
  * Escapes characters that hide or that reverse others. Text of any language and pictures made of several characters stay.
  * @param {string} s
+ * @param {number[][]} kept further characters that stay
  */
-export function text(s) {
+function escapeHidden(s, kept) {
   if (/^[ -~]*$/.test(s)) return s;
   const all = [...s];
   let before = '', out = '', odd = false;
   for (const [i, c] of all.entries()) {
-    const hides = obscure(before, c, all[i + 1]);
+    const hides = !has(kept, c) && obscure(before, c, all[i + 1]);
     odd ||= hides;
     before = hides ? '' : c;
     out += hides ? escaped(c) : c === '\\' ? '\\\\' : c;
   }
   return odd ? out : s;
 }
+
+/** Escapes a text as the CLI does, for a command that must be exact. @param {string} s */
+export const text = (s) => escapeHidden(s, []);
+
+/** Escapes a line for reading: its spaces stay as they were written. @param {string} s */
+export const readable = (s) => escapeHidden(s, spaces);

@@ -8,7 +8,7 @@ export type Labels = Record<string, string>;
 export interface Cell {
   cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean; awaitsStop?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
-  voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
+  quorumLoss?: string; spare: number; voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
 export interface Lock {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
@@ -18,20 +18,23 @@ export interface Lock {
 /** A former holder or leader that keeps its place until it confirms its stop, or at the latest `until`. Force skips the time up to `deadline`. */
 export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; deadline: Time; until: Time }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
-export interface LockFact extends Lock { found: boolean; may: boolean }
+export interface LockFact extends Lock { found: boolean; may: boolean; waiter?: Waiter }
 export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
-export interface Waiter { session: string; sequence: string; since: Time; labels: Labels | null; deadline?: Time; identity?: string }
+export interface Candidate { session: string; labels: Labels | null; value?: string; priority?: number }
+export interface Waiter extends Candidate {
+  sequence: string; since: Time; deadline?: Time; identity?: string; mode?: string; permits?: number; with?: string[]; any?: boolean;
+}
 export interface Election {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
-  delayed?: Time; stopping?: Stopping; waiting?: number; next?: { session: string; labels: Labels | null }[]; may: boolean;
+  delayed?: Time; stopping?: Stopping; waiting?: number; next?: Candidate[]; may: boolean;
 }
 export interface ShardGroup {
   name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
 }
 export interface Session {
-  id: string; labels: Labels | null; ttl: number; ends?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
+  id: string; labels: Labels | null; ttl: number; ends?: Time; expires?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
 }
 export interface Has { verb: string; name: string; since: Time; token?: string }
 export interface ElectionFact extends Election { found: boolean }
@@ -43,21 +46,21 @@ export interface Node {
 }
 export interface Look {
   what: string; name?: string; host?: string; since?: Time; ends?: Time; usual?: number; waiting?: number; next?: string; term?: string;
-  spare: number; free?: number; text?: string;
+  free?: number; text?: string; advice?: string;
 }
 
 /** A job's summary, one of its runs and its active pause, as jobrows.go writes them. */
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
   declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state: string; overdue?: number; recent?: string;
-  failing?: boolean;
+  failing?: boolean; skipped?: number; retry?: Time; advice?: string[]; shouldStop?: boolean; deserted?: boolean;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; stderr?: string; noOutput?: string; stopped?: string; token?: string; requestedBy?: string;
+  missed?: number; paused?: number; stderr?: string; noOutput?: string; stopped?: string; token?: string; requestedBy?: string;
 }
 export interface JobReplica { host: string; pid: number; started: Time; line?: string; lineSince: Time; allowsRun?: boolean }
-export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
+export interface JobPause { id: string; from: Time; until?: Time; user?: string; reason?: string }
 
 /** A tenure as LockHistory of the contract has it. */
 export interface Tenure {
@@ -85,8 +88,8 @@ export interface Rows {
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
 
-/** What the node last said. */
-export interface Picture extends Facts { now: Time; at: number; revision: string; tables: Tables }
+/** What the node last said. `query` is the request that the tables answer. */
+export interface Picture extends Facts { now: Time; at: number; revision: string; query: string; tables: Tables }
 export interface Facts {
   cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary; jobsNotice?: string;
   jobProblems?: { count: number; incomplete?: boolean }; jobCounts?: Record<string, number> | null; mayPause?: boolean;
@@ -126,9 +129,9 @@ export interface Account {
 
 /** Something that a person is asked to confirm. */
 export type Action =
-  | { does: 'break'; name: string; holder: Holder; next: string; others: number }
+  | { does: 'break'; name: string; holder: Holder }
   | { does: 'end'; session: Session }
-  | { does: 'hand over'; election: Election }
+  | { does: 'transfer'; election: Election; candidates: Candidate[]; chosen: Candidate }
   | { does: 'force'; kind: 'lock' | 'election'; name: string; holder: Stopping }
   | { does: 'pause'; job: Job; hours: number }
   /** The action of a view that is loaded on demand, and brings its own dialog. */
@@ -136,7 +139,9 @@ export type Action =
 
 /** The dialog of an action. */
 export interface Question {
-  verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; done: string; stale: string;
+  verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; stale: string;
+  /** Says what the action has done, or returns '' if the view does not show that. `result` is what `send` has returned. */
+  done: (v: View, result: unknown) => string;
   /** A reversible action needs no reason. */
   isReversible?: boolean;
   /** Says where the reason is recorded, if that is not the audit log. */

@@ -24,14 +24,18 @@ const dateOf = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short'
 const timeOf = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' });
 
 /**
- * A moment: the time of day, with the date if it is not today.
+ * A moment: the time of day, with the date if it is not today, and with the year if it is not this year.
  * @param {Time} at
  * @param {Time} now
  */
 export function moment(at, now) {
-  const day = dayOf.format(at);
-  return (day === dayOf.format(now) && Math.abs(now - at) < 864e5 ? '' : day + ' ') + timeOf.format(at);
+  if (dateOf.format(at) === dateOf.format(now)) return timeOf.format(at);
+  const isThisYear = new Date(at).getFullYear() === new Date(now).getFullYear();
+  return `${(isThisYear ? dayOf : dateOf).format(at)} ${timeOf.format(at)}`;
 }
+
+/** Turns a message of the node into a sentence. A command at its end gets no full stop, which would be copied with it. @param {string} [text] */
+export const sentence = (text) => (text ? text[0].toUpperCase() + text.slice(1) + (/\b(run:?|see|with) conch [^;,]*$/.test(text) ? '' : '.') : '');
 
 /**
  * Converts the times in a node's text, which are in UTC, to the zone of the page.
@@ -46,8 +50,8 @@ export const withLocalTimes = (text, now) => text.replace(/(\d{4}-\d\d-\d\d) (\d
 /** @param {Time} at */
 export const date = (at) => dateOf.format(at);
 
-/** The zone that moments are in, such as UTC. */
-export const zone = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' }).formatToParts().find((p) => p.type === 'timeZoneName')?.value ?? '';
+/** The zone that moments are in, such as Europe/Berlin. An abbreviation would be wrong for half of the year. */
+export const zone = timeOf.resolvedOptions().timeZone;
 
 /**
  * A size, such as 412 MiB.
@@ -71,7 +75,7 @@ export const count = (n) => n.toLocaleString('en-GB').replaceAll(',', ' ');
 export const host = (labels, session) => labels?.host || (session ? `session ${session}` : '');
 
 /**
- * The program: the name that it gives itself, if any, and its command.
+ * The program: the name that it gives itself, if any, and its command on one line.
  * @param {Labels | null | undefined} labels
  */
-export const command = (labels) => [labels?.client, labels?.cmd].filter(Boolean).join(': ');
+export const command = (labels) => [labels?.client, labels?.cmd].filter(Boolean).join(': ').replace(/\s*\n\s*/g, ' ');
