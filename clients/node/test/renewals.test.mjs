@@ -153,11 +153,13 @@ test("a grant is handed over although no response leaves half of the TTL", async
 test("at most 1,000 requests without a response are withdrawn after an outage", async (t) => {
   const node = await startFakeNode(t, { openSession: () => ({ code: "UNKNOWN_OUTCOME", message: "the leader is gone" }) });
   const client = new Client(node.endpoint);
-  const failed = times(1_010, () => assert.rejects(client.lock("job", { waitMs: 0 })));
+  let failures = 0;
+  times(1_010, () => client.lock("job", { waitMs: 0 }).catch(() => failures++));
   await until(() => new Set(node.sent("openSession").map(({ nonce }) => String(nonce))).size === 1_010);
-  const passing = setInterval(skip, 50, 500);
-  await failed;
-  clearInterval(passing);
+  while (failures < 1_010) {
+    skip(500); // a longer step would count as a pause of the process, which restarts the timeouts
+    await client.get("key");
+  }
   node.handlers = node.defaults;
   await until(() => node.sent("closeSession").length >= 1_000);
   await client.close();
