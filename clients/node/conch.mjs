@@ -2368,6 +2368,9 @@ const wrongClusterKey =
 /** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
 const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
 
+/** Reports whether a handshake has failed because the other side does not use TLS. @param {any} error */
+const lacksTls = (error) => /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(error.code);
+
 // The addresses of nodes, as users write them.
 
 
@@ -2658,6 +2661,7 @@ class Router {
   #lastNode = ""; // the endpoint at which a current link last answered
   #lastProblem = ""; // why the client has left that node
   #hasWrongKey = false; // the cluster key has not matched a node
+  #hasTlsMismatch = false; // since a current link last answered
 
   /** @param {Engine} engine */
   constructor(engine) {
@@ -2669,7 +2673,8 @@ class Router {
   /** Returns the error for a task that no node has served. @returns {Failure} */
   describeOutage() {
     const source = this.#engine.settings.clusterKey ? "CONCH_URL" : "CONCH_ENDPOINTS";
-    return { code: "UNAVAILABLE", message: \`\${this.#addresses.describeProblems()}; the nodes are named in \${source}\` };
+    const message = \`\${this.#addresses.describeProblems()}; the nodes are named in \${source}\`;
+    return { code: "UNAVAILABLE", message, tlsMismatch: this.#hasTlsMismatch };
   }
 
   /** Lets a search continue without its pause. */
@@ -2785,7 +2790,10 @@ class Router {
     }
     const isWrongKey = Boolean(this.#engine.settings.clusterKey && failure.cause && isUnverified(failure.cause));
     this.#hasWrongKey ||= isWrongKey;
-    this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : failure.message);
+    const isPlain = Boolean(failure.cause && lacksTls(failure.cause));
+    this.#hasTlsMismatch ||= isPlain || Boolean(failure.cause && isUnverified(failure.cause));
+    const problem = isPlain ? "the other side does not use TLS: check the port, and that the node has TLS enabled" : failure.message;
+    this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : problem);
     if (failure.code !== "NETWORK" && (this.#isSearching || !this.current)) this.nodeError = failure;
     if (failure.code === "CELL_ELSEWHERE") this.#addresses.redirect(failure.endpoints ?? []);
     if (this.#hasWrongKey && !this.#lastNode && this.#addresses.haveAllFailed) this.#engine.dispatcher.reject(this.describeOutage());
@@ -2929,6 +2937,7 @@ class Router {
     }
     if (this.outageBeganAt !== Infinity) dispatcher.expireAt(time);
     this.#addresses.noteSuccess(link.address);
+    this.#hasTlsMismatch = false;
     this.#lastNode = node;
     this.#lastProblem = "";
     this.#isSearching = false;
@@ -4082,7 +4091,12 @@ const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 function detailsOf(failure) {
   const { code, message, definite = false, holder, token, sinceUnixMs, position, revision, endpoints, stopping } = failure;
   const since = sinceUnixMs && new Date(sinceUnixMs).toISOString();
-  const renamed = { holder_labels: failure.holderLabels, retry_after_ms: failure.retryAfterMs, leader_endpoint: failure.leaderEndpoint };
+  const renamed = {
+    holder_labels: failure.holderLabels,
+    retry_after_ms: failure.retryAfterMs,
+    leader_endpoint: failure.leaderEndpoint,
+    tls_mismatch: failure.tlsMismatch,
+  };
   const optional = Object.entries({ holder, token, since, position, revision, endpoints, ...renamed }).filter(([, value]) => value);
   /** @type {Record<string, any>} */
   const details = { code, message, definite, ...Object.fromEntries(optional) };
@@ -5231,9 +5245,10 @@ class JobCall {
     for (;;) {
       try {
         return await this.#lock(0);
-      } catch (error) {
+      } catch (/** @type {any} */ error) {
         if (error instanceof NotGranted) return undefined;
-        if (!hasCode(error, ...retryableCodes) || now() + outagePauseMs >= this.#giveUpAt) throw error;
+        const isOutage = hasCode(error, ...retryableCodes) && !error.details.tls_mismatch;
+        if (!isOutage || now() + outagePauseMs >= this.#giveUpAt) throw error;
         this.#retryLog.warn("job", this.#name, error, "waiting for the cluster");
       }
       await pause(outagePauseMs, this.#signal);

@@ -2010,6 +2010,7 @@ class _Router:
         self.failing_since: Optional[float] = None  # since when no node has answered a probe; None: there is no search
         self.rejection: Optional[ConchError] = None  # what a node last said instead of an answer
         self._silences: Dict[str, str] = {}  # by endpoint: why its last connection has failed
+        self._has_tls_mismatch = False  # one of those failures is an untrusted certificate, or a port without TLS
         self._serving = ""  # the endpoint that last answered as the current one
         self._may_pipeline = True  # requests may travel behind the next Hello
         self._has_timed_out = False  # a link of this search has; a lone address then gets one attempt at a time
@@ -2027,7 +2028,8 @@ class _Router:
             default = "timed out" if self._addresses.is_known(endpoint) else "its name is not known"
             reasons.setdefault(self._silences.get(endpoint, default), []).append(endpoint)
         entries = [f"{', '.join(group)} {'do' if len(group) > 1 else 'does'} not answer: {why}" for why, group in reasons.items()]
-        return ConchError("UNAVAILABLE", f"{'; '.join(entries)}; the nodes are named in {self._variable}")
+        details = {"tls_mismatch": True} if self._has_tls_mismatch else {}
+        return ConchError("UNAVAILABLE", f"{'; '.join(entries)}; the nodes are named in {self._variable}", details)
 
     def tick(self, now: float, is_needed: bool) -> float:
         """Do what is due, and return when to be called again. is_needed: the client has a request, a session or a watch."""
@@ -2217,6 +2219,7 @@ class _Router:
         if link is self.current:
             self.failing_since, self.rejection, self._has_timed_out, self._may_pipeline = None, None, False, True
             self._silences.clear()
+            self._has_tls_mismatch = False
             self._note_serving(link, now)
         self._close_surplus_links()
 
@@ -2275,6 +2278,7 @@ class _Router:
             return
         if isinstance(error, _UpgradeRefused):  # the page may have come from a load balancer that otherwise forwards TCP
             address.is_http_proxy = False
+        self._has_tls_mismatch |= not was_accepted and (isinstance(error, ssl.SSLCertVerificationError) or _lacks_tls(error))
         if not isinstance(error, TimeoutError) or address.endpoint not in self._silences:
             self._silences[address.endpoint] = self._describe_error(error)
         if not self._serving and _WRONG_KEY in self._silences.values() and len(self._silences) == len(self._addresses.endpoints):
@@ -2294,9 +2298,16 @@ class _Router:
     def _describe_error(self, error: Exception) -> str:
         if isinstance(error, ssl.SSLCertVerificationError) and self._credentials.cluster_key:
             return _WRONG_KEY
+        if _lacks_tls(error) and not self._serving:
+            return "the other side does not use TLS: check the port, and that the node has TLS enabled"
         if isinstance(error, (ConnectionResetError, ValueError)) and self.heard == -math.inf and not self._credentials.uses_tls():
             return "connection closed: if the cluster uses TLS, set CONCH_CACERT"
         return str(error) or repr(error)
+
+
+def _lacks_tls(error: Exception) -> bool:
+    """Report whether a handshake has failed because the other side does not use TLS. The reason depends on the version of OpenSSL."""
+    return getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 
 
 def _note_expiry(link: _Link, millis: int, soon: bool) -> None:
@@ -5209,7 +5220,8 @@ class _JobCall:
             except _NothingToRun as e:
                 plan = e.args[0]
             except ConchError as e:
-                if wait is not None or section.hold or not _is_transient(e) or _now() + _OUTAGE_PAUSE >= give_up_at:
+                is_outage = _is_transient(e) and "tls_mismatch" not in e.details
+                if wait is not None or section.hold or not is_outage or _now() + _OUTAGE_PAUSE >= give_up_at:
                     raise
                 self._retry_log.warn("job %r: %s; waiting for the cluster", self._name, e)
                 await _wait_for((self._engine.closed,), _OUTAGE_PAUSE, self._blocking)

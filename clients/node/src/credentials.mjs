@@ -117,3 +117,6 @@ export const wrongClusterKey =
 
 /** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
 export const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
+
+/** Reports whether a handshake has failed because the other side does not use TLS. @param {any} error */
+export const lacksTls = (error) => /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(error.code);

@@ -8,7 +8,12 @@ const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 export function detailsOf(failure) {
   const { code, message, definite = false, holder, token, sinceUnixMs, position, revision, endpoints, stopping } = failure;
   const since = sinceUnixMs && new Date(sinceUnixMs).toISOString();
-  const renamed = { holder_labels: failure.holderLabels, retry_after_ms: failure.retryAfterMs, leader_endpoint: failure.leaderEndpoint };
+  const renamed = {
+    holder_labels: failure.holderLabels,
+    retry_after_ms: failure.retryAfterMs,
+    leader_endpoint: failure.leaderEndpoint,
+    tls_mismatch: failure.tlsMismatch,
+  };
   const optional = Object.entries({ holder, token, since, position, revision, endpoints, ...renamed }).filter(([, value]) => value);
   /** @type {Record<string, any>} */
   const details = { code, message, definite, ...Object.fromEntries(optional) };

@@ -1,4 +1,6 @@
 import assert from "node:assert";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
 import { Client } from "../conch.mjs";
 import { startFakeNode } from "./fake-node.mjs";
@@ -18,4 +20,15 @@ test("once waits for the cluster during the job's grace time", async (t) => {
   assert.match(await warned, /job "job": .*; waiting for the cluster/);
   node.handlers.hello = node.defaults.hello;
   assert.equal((await waiting).value, "done");
+});
+
+test("once does not wait for a port without TLS", async (t) => {
+  const server = createServer();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const warnings = [];
+  const client = new Client(`conch://127.0.0.1:${server.address().port}`, { logger: { info() {}, warn: (text) => warnings.push(text) } });
+  const call = client.once("job", { ...schedule, graceMs: 10_000 }, assert.fail);
+  await assert.rejects(call, { code: "UNAVAILABLE", message: /does not use TLS/ });
+  assert.deepEqual(warnings, []);
 });

@@ -5,7 +5,7 @@
 // 3. A client with sessions keeps one standby. Every client returns to an earlier endpoint of its list after 30 s.
 
 import { jitter, now } from "../clock.mjs";
-import { isUnverified, wrongClusterKey } from "../credentials.mjs";
+import { isUnverified, lacksTls, wrongClusterKey } from "../credentials.mjs";
 import { Addresses, failureMemoryMs } from "./addresses.mjs";
 import { Authentication } from "./authentication.mjs";
 import { Link, authenticateID, helloID, probeID } from "./link.mjs";
@@ -58,6 +58,7 @@ export class Router {
   #lastNode = ""; // the endpoint at which a current link last answered
   #lastProblem = ""; // why the client has left that node
   #hasWrongKey = false; // the cluster key has not matched a node
+  #hasTlsMismatch = false; // since a current link last answered
 
   /** @param {Engine} engine */
   constructor(engine) {
@@ -69,7 +70,8 @@ export class Router {
   /** Returns the error for a task that no node has served. @returns {Failure} */
   describeOutage() {
     const source = this.#engine.settings.clusterKey ? "CONCH_URL" : "CONCH_ENDPOINTS";
-    return { code: "UNAVAILABLE", message: `${this.#addresses.describeProblems()}; the nodes are named in ${source}` };
+    const message = `${this.#addresses.describeProblems()}; the nodes are named in ${source}`;
+    return { code: "UNAVAILABLE", message, tlsMismatch: this.#hasTlsMismatch };
   }
 
   /** Lets a search continue without its pause. */
@@ -185,7 +187,10 @@ export class Router {
     }
     const isWrongKey = Boolean(this.#engine.settings.clusterKey && failure.cause && isUnverified(failure.cause));
     this.#hasWrongKey ||= isWrongKey;
-    this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : failure.message);
+    const isPlain = Boolean(failure.cause && lacksTls(failure.cause));
+    this.#hasTlsMismatch ||= isPlain || Boolean(failure.cause && isUnverified(failure.cause));
+    const problem = isPlain ? "the other side does not use TLS: check the port, and that the node has TLS enabled" : failure.message;
+    this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : problem);
     if (failure.code !== "NETWORK" && (this.#isSearching || !this.current)) this.nodeError = failure;
     if (failure.code === "CELL_ELSEWHERE") this.#addresses.redirect(failure.endpoints ?? []);
     if (this.#hasWrongKey && !this.#lastNode && this.#addresses.haveAllFailed) this.#engine.dispatcher.reject(this.describeOutage());
@@ -329,6 +334,7 @@ export class Router {
     }
     if (this.outageBeganAt !== Infinity) dispatcher.expireAt(time);
     this.#addresses.noteSuccess(link.address);
+    this.#hasTlsMismatch = false;
     this.#lastNode = node;
     this.#lastProblem = "";
     this.#isSearching = false;

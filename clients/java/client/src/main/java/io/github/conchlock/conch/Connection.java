@@ -69,6 +69,13 @@ final class Connection {
     }
   }
 
+  /** Reports whether a handshake has failed because the certificate is untrusted, or because the other side does not use TLS. */
+  static boolean isTlsMismatch(Throwable failure) {
+    Throwable cause = failure instanceof HandshakeException ? failure.getCause() : failure;
+    boolean isNotTls = cause.getClass() == SSLException.class && cause != failure && cause.getCause() == null;
+    return isNotTls || cause.getCause() instanceof CertificateException;
+  }
+
   Connection(Endpoint endpoint, InetSocketAddress address) {
     this.endpoint = endpoint;
     this.address = address;

@@ -86,7 +86,7 @@ final class JobCall<E extends Exception> {
         core.workers.log(Level.DEBUG, "the job's lock is held: " + e.getMessage());
         return;
       } catch (ConchException e) {
-        if (!e.isRetryable() || Clock.now() + OUTAGE_PAUSE_MILLIS >= giveUpAt) {
+        if (!e.isRetryable() || core.transport.hasTlsMismatch || Clock.now() + OUTAGE_PAUSE_MILLIS >= giveUpAt) {
           throw e;
         }
         retryLog.warn("job " + spec.name() + ": waiting for the cluster", e);

@@ -43,6 +43,8 @@ final class Transport {
   private long renewCredentialAt = Clock.NEVER;
   private volatile long lastContactAt;
   private String lastProblem = "no response";
+  /** A dial since the last connection has failed as {@link Connection#isTlsMismatch} describes. */
+  volatile boolean hasTlsMismatch;
 
   Transport(Core core) {
     this.core = core;
@@ -236,6 +238,7 @@ final class Transport {
     connection = next;
     lastAddress = next.address;
     lastProblem = "no response";
+    hasTlsMismatch = false;
     health.reset();
     scheduleRenewal(next.credentialExpiresInMillis(), next.hello.getCredentialExpiresSoon());
     long nextLife = next.hello.getLife();
@@ -250,6 +253,7 @@ final class Transport {
 
   void onDialFailed(Endpoint endpoint, Throwable failure) {
     lastProblem = endpoint + ": " + describe(failure);
+    hasTlsMismatch |= Connection.isTlsMismatch(failure);
     core.workers.log(Level.DEBUG, "cannot connect to " + lastProblem);
     if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));

@@ -8,7 +8,9 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.ZoneOffset;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
@@ -82,6 +84,20 @@ class SecurityTest {
       String message = assertThrows(IOException.class, () -> connection.handshake(config, false, response -> { })).getMessage();
       connection.close();
       assertTrue(message.contains("check that the node has TLS enabled"), message);
+    }
+  }
+
+  @Test
+  void onceDoesNotWaitWithWrongTlsSettings() throws Exception {
+    assertEquals(0, TestNode.run(directory, Map.of(), "certs create --dir . --node n1=127.0.0.1 --client ann").exitCode());
+    String flags = "--cert n1.pem --key n1.key --cacert nodes-ca.pem";
+    try (TestNode secure = TestNode.start(directory, Map.of("CONCH_CACERT", file("nodes-ca.pem")), flags);
+        TestNode plain = TestNode.start(Files.createDirectory(directory.resolve("plain")))) {
+      for (TestNode node : List.of(secure, plain)) {
+        try (Conch conch = connect(node, Map.of("CONCH_CACERT", file("clients-ca.pem")))) { // A wait would outlast the test's timeout.
+          ClusterFixture.assertCode("UNAVAILABLE", () -> conch.once("job", Schedule.cron("@daily", ZoneOffset.UTC), (lease, run) -> { }));
+        }
+      }
     }
   }
 
