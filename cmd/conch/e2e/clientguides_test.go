@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// secureNodeSetup starts a node with TLS and authentication, and creates the files that the clients' guides name.
+// secureNodeSetup starts a node with TLS and authentication, and creates the files that docs/certificates.md names.
 const secureNodeSetup = `conch certs create --dir . --node n1=127.0.0.2
 touch secure.out
 conch serve --data-dir secure --listen-client 127.0.0.2:7654 --listen-peer 127.0.0.2:7754 \
@@ -27,16 +27,16 @@ $secure --credential-file admin.token auth credential create myapp --out conch.t
 $secure --credential-file admin.token auth grant add client myapp
 `
 
-// secureSetup returns a step that starts the secure node, and exports a guide's variables. The first endpoint is a node that is down.
-func secureSetup(t *testing.T, page docexamples.Page) docexamples.Example {
+// secureSetup returns a step that starts the secure node, and exports the documented variables. The first endpoint is down.
+func secureSetup(t *testing.T) docexamples.Example {
 	t.Helper()
 	localize := strings.NewReplacer("10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", "127.0.0.3:7654,127.0.0.2:7654", "/etc/myapp", "$PWD")
-	variables := page.Examples[exampleIndex(t, page, "export CONCH_CACERT")].Text
+	variables := exampleWith(t, "docs/certificates.md", "export CONCH_CACERT")
 	return docexamples.Example{Language: "sh", Text: secureNodeSetup + localize.Replace(variables)}
 }
 
-// TestClientGuideExamplesRunWithTLS sets the variables that each guide gives for a production cluster, and runs the guide's first
-// programs again.
+// TestClientGuideExamplesRunWithTLS sets the documented variables for a cluster with its own certificates, and runs each guide's
+// first programs again.
 func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the first examples of the clients a second time")
 	testenv.RequireIdle(t, "the examples have the default TTL")
@@ -45,7 +45,7 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 		page := markdownPage(t, name)
 		// The secure node must have granted the lock, although a node without TLS is running too.
 		check := docexamples.Example{Language: "sh", Text: "conch locks history backup -o json\n", Prints: []string{`…"ended":…`}}
-		page.Examples = slices.Concat([]docexamples.Example{secureSetup(t, page)}, page.Examples[:exampleIndex(t, page, last)+1],
+		page.Examples = slices.Concat([]docexamples.Example{secureSetup(t)}, page.Examples[:exampleIndex(t, page, last)+1],
 			[]docexamples.Example{check})
 		pages = append(pages, page)
 	}
@@ -77,7 +77,7 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 	java := javaclient.Command(clients, "")
 	java[len(java)-1] = source // The launcher compiles a source file that stands in place of the class.
 	page.Examples = []docexamples.Example{
-		secureSetup(t, page),
+		secureSetup(t),
 		{Language: "sh", Text: "conch elect primary --value 10.0.0.7:5432 &\n" + strings.Join(java, " "), Prints: prints},
 	}
 	runDocExamples(t, repository, []docexamples.Page{page})
