@@ -240,6 +240,8 @@ curl() { command curl --url-query cell=billing "$@"; }
 	var pages []docexamples.Page
 	for _, name := range []string{"docs/go-client.md", "docs/jobs.md", "docs/http.md", "clients/README.md"} {
 		page := all[slices.IndexFunc(all, func(p docexamples.Page) bool { return p.Name == name })]
+		// The recipes for tests start a node of their own, which has no cell billing.
+		page.Examples = slices.DeleteFunc(page.Examples, func(e docexamples.Example) bool { return strings.Contains(e.Text, `"dev"`) })
 		for i, e := range page.Examples {
 			if e.Language != "go" {
 				continue
