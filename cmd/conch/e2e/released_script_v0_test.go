@@ -55,7 +55,7 @@ func (u *scriptUser) useVersion0Features() {
 	u.runCommand("auth password set ann --password-file", password)
 	u.runCommand("auth password ls")
 	cron := file("cron", "")
-	u.runCommand("auth credential create team-a/cron --out", cron)
+	u.runCommand("auth credential create team-a/cron --lifetime 2160h --out", cron)
 
 	admin := file("admin", "")
 	u.runCommand("auth enable --now --out", admin)
