@@ -3251,6 +3251,7 @@ _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
 _MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
+_random_bytes = getattr(os, "getrandom", os.urandom)  # urandom releases the interpreter lock, so the engine would queue behind callers
 
 
 class _Wait(NamedTuple):
@@ -3283,7 +3284,7 @@ class _Session(_Task):
 
         # The session.
         self.id = 0
-        self.opening = {"nonce": os.urandom(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
+        self.opening = {"nonce": _random_bytes(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
         self.opening_links: List[_Link] = []  # that OpenSession was sent on
         self.has_timed_out = False  # before it was open
         self.link: Optional[_Link] = None  # on which the session was last opened or attached
@@ -4214,7 +4215,7 @@ class _Lock:
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
             self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
-        began, waiter = _now(), _caller()  # under asyncio.wait_for, the waiter is not the caller
+        began, waiter = _now(), caller if blocking else _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong

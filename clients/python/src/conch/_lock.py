@@ -47,7 +47,7 @@ class _Lock:
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
             self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
-        began, waiter = _now(), _caller()  # under asyncio.wait_for, the waiter is not the caller
+        began, waiter = _now(), caller if blocking else _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong

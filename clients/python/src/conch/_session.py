@@ -23,6 +23,7 @@ _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
 _MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
+_random_bytes = getattr(os, "getrandom", os.urandom)  # urandom releases the interpreter lock, so the engine would queue behind callers
 
 
 class _Wait(NamedTuple):
@@ -55,7 +56,7 @@ class _Session(_Task):
 
         # The session.
         self.id = 0
-        self.opening = {"nonce": os.urandom(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
+        self.opening = {"nonce": _random_bytes(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
         self.opening_links: List[_Link] = []  # that OpenSession was sent on
         self.has_timed_out = False  # before it was open
         self.link: Optional[_Link] = None  # on which the session was last opened or attached
