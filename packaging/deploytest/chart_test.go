@@ -52,6 +52,7 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"minReadySeconds=60":     {"StatefulSet/locks.spec.minReadySeconds=60"},
 		"insecure=true": {
 			chartContainer + ".env[CONCH_INSECURE].value=true", "!" + chartContainer + ".readinessProbe.httpGet.scheme",
+			chartContainer + ".env[CONCH_LISTEN_METRICS]",
 		},
 		"insecure=false,secretName=mine": {
 			chartPod + ".spec.volumes[cluster-secret].secret.secretName=mine", chartContainer + ".readinessProbe.httpGet.scheme=HTTPS",
@@ -63,14 +64,14 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"secretName=mine,metrics.enabled=true": {
 			chartContainer + ".env[CONCH_LISTEN_METRICS]", chartPod + ".metadata.annotations.prometheus.io/port=7854",
 		},
-		"secretName=mine,podMonitor.enabled=true":   {chartContainer + ".env[CONCH_LISTEN_METRICS]", chartContainer + ".ports[metrics]"},
-		"tls.secretName=cert,metrics.enabled=false": {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
+		"secretName=mine,podMonitor.enabled=true": {chartContainer + ".env[CONCH_LISTEN_METRICS]", chartContainer + ".ports[metrics]"},
+		"insecure=false,tls.secretName=cert":      {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
+		"insecure=true,metrics.enabled=false":     {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
 		"secretName=mine,backup.every=1h,backup.secretName=access": {
 			backupContainer + ".env[CONCH_URL].valueFrom.secretKeyRef.name=access", "!" + backupContainer + ".env[CONCH_ENDPOINTS]",
 			"!" + backupPod + ".spec.volumes[credential]", "!" + backupPod + ".spec.volumes[cluster-secret]",
 		},
 		"tls.secretName=cert": {
-			chartContainer + ".env[CONCH_LISTEN_METRICS]",
 			chartContainer + ".env[CONCH_ADVERTISE_PEER].value=$(CONCH_NAME).locks-nodes.$(NAMESPACE).svc:7754",
 			chartContainer + ".livenessProbe.httpGet.scheme=HTTPS", chartPod + ".spec.volumes[node-certificate].secret.secretName=cert",
 		},

@@ -103,10 +103,11 @@ func TestChartUpgradesInstallationsOfReleasedChart(t *testing.T) {
 		file := writeValues(t, values)
 		oldCustom := renderFields(t, old, "--values", file)
 		name, _ := values["fullnameOverride"].(string)
-		flags := []string{"--values", file}
+		upgradeStep := "metrics.enabled=true"
 		if values["tls"] == nil && values["scheme"] == nil {
-			flags = append(flags, "--set", "insecure=true") // Only an installation without TLS has an upgrade step.
+			upgradeStep = "insecure=true"
 		}
+		flags := []string{"--values", file, "--set", upgradeStep}
 		for upgrade, chart := range upgrades {
 			t.Run(installation+"/"+upgrade, func(t *testing.T) {
 				current := renderFields(t, chart, flags...)

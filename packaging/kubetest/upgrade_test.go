@@ -45,14 +45,14 @@ kubectl create secret generic client-files --from-file app.token --from-file ca.
 	return startHolders(t, k, viaService, withCA, withAccessToken)
 }
 
-func TestUpgradeOfSecureClusterNeedsNoStep(t *testing.T) {
+func TestUpgradeOfSecureClusterKeepsLocksAndMetrics(t *testing.T) {
 	k := startWithRelease(t)
 	installWithCertificate(t, k, releasedChart+" --set tls.secretName=conch-tls")
 	h := enableAuthentication(t, k)
 
 	const rename = "! " + upgrade + "--set fullnameOverride=other"
 	k.expect(t, rename, "cannot rename the StatefulSet conch")
-	k.run(t, upgradeToToday+"--wait")
+	k.run(t, upgradeToToday+"--set metrics.enabled=true --wait")
 	k.expect(t, showImages, "conch conch conch.")
 	h.checkUndisturbed(t)
 	k.expect(t, rename, "cannot rename the StatefulSet conch")

@@ -50,7 +50,7 @@ podSecurityContext: {}
 
 metrics:
   # Serve metrics on port 7854, without TLS or a credential, and give the pods the prometheus.io annotations.
-  # The default is false with secretName, unless podMonitor is enabled. In all other cases, the default is true.
+  # The default is true only with podMonitor.enabled or insecure.
   enabled: null
 # A PodMonitor for the Prometheus Operator, which scrapes port 7854.
 podMonitor:

@@ -16,7 +16,7 @@
 {{- define "conch.servesMetrics" -}}
 {{- $enabled := (.Values.metrics).enabled -}}
 {{- $monitored := (.Values.podMonitor).enabled -}}
-{{- if kindIs "invalid" $enabled }}{{ $enabled = or $monitored (not .Values.secretName) }}{{ end -}}
+{{- if kindIs "invalid" $enabled }}{{ $enabled = or $monitored .Values.insecure }}{{ end -}}
 {{- if and $monitored (not $enabled) }}{{ fail "podMonitor.enabled requires metrics.enabled=true" }}{{ end -}}
 {{ if $enabled }}true{{ end }}
 {{- end }}
