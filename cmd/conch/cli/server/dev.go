@@ -103,7 +103,7 @@ func runDevCluster(ctx context.Context, a *app.App, r devOptions) error {
 	log := logWriter(a, "text")
 	for i := range specs {
 		specs[i].DataDir = filepath.Join(r.dataDir, specs[i].Name)
-		specs[i].TLS, specs[i].Version, specs[i].Log = secure, a.Version, log
+		specs[i].TLS, specs[i].Insecure, specs[i].Version, specs[i].Log = secure, a.Global.Insecure, a.Version, log
 		if err := specs[i].Check(); err != nil {
 			return err
 		}
