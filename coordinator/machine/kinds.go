@@ -32,7 +32,7 @@ const (
 	kindNoteAuthMode
 	kindResize
 	kindRenewHandle
-	kindReleaseHandle // level 6 has no kinds, so level 7 starts after this kind
+	kindReleaseHandle // levels 6 and 7 have no kinds, so level 8 starts after this kind
 )
 
 // kindEscape is the highest value that fits below the flags in a command's kind byte. From level 6 on, it stands for every kind
@@ -57,7 +57,7 @@ func kindLevel(kind byte) Level {
 	case kind <= kindReleaseHandle:
 		return 5
 	}
-	return 7
+	return 8
 }
 
 var opConstructors = [...]func() Op{

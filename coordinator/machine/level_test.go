@@ -22,10 +22,10 @@ import (
 
 // closedLevel is the highest level that a release has. The lists below describe the closed levels, and change only
 // when a release closes another level.
-const closedLevel Level = 6
+const closedLevel Level = 7
 
 // firstOpenField is the lowest number that a field of an open level may have.
-const firstOpenField record.Field = 170
+const firstOpenField record.Field = 190
 
 // closedFields lists the fields of each closed level.
 var closedFields = [closedLevel + 1]map[string]record.Field{
@@ -43,6 +43,7 @@ var closedFields = [closedLevel + 1]map[string]record.Field{
 		"RecordOperators": 130, "OperatorIdentity": 131, "NonceCreated": 133, "FirstClaim": 134,
 	},
 	6: {"ForceBreak": 140, "PinCapacity": 141, "RulesNumber": 149, "Unhealthy": 160},
+	7: {"Force": 180, "Stopping": 181, "Heir": 182, "EndedSession": 183, "CountersStart": 184},
 }
 
 // closedKinds lists the commands of each closed level, in the order of their kinds.
@@ -56,16 +57,17 @@ var closedKinds = [closedLevel + 1][]Op{
 	5: {&InUse{}, &NoteAuthMode{}, &Resize{}, &RenewHandle{}, &ReleaseHandle{}},
 }
 
-const closedTables = "abcdelmnoqstuwz"
+// closedTables lists all row tables of each closed level that this binary writes.
+var closedTables = [closedLevel + 1]string{6: "abcdelmnoqstuwz", 7: "abcdelmnoqstuwxz"}
 
-// closedRules is the highest rules number of the closed levels.
-const closedRules rulesNumber = 2
+// closedRules has the highest rules number of each closed level that this binary writes.
+var closedRules = [closedLevel + 1]rulesNumber{6: 2, 7: 3}
 
 // openLevel is the level to which new data belongs. Newest reaches it with the first such addition.
 const openLevel = closedLevel + 1
 
 // openTables lists the row tables that are new in the open level.
-const openTables = "x"
+const openTables = ""
 
 // TestReleasedFeatureLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
 func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
@@ -93,20 +95,22 @@ func TestReleasedFeatureLevelsKeepTheirFields(t *testing.T) {
 
 // TestReleasedFeatureLevelKeepsItsSemanticsVersion checks that entries of a closed level have a rules number that its releases know.
 func TestReleasedFeatureLevelKeepsItsSemanticsVersion(t *testing.T) {
-	var h Header
-	if _, err := h.read((&Header{Level: closedLevel}).Append(nil)); err != nil {
-		t.Fatal(err)
-	}
-	if h.rules != closedRules {
-		t.Errorf("an entry of the released feature level %d has semantics version (rules) %d, want %d: new semantics belong to level %d",
-			closedLevel, h.rules, closedRules, openLevel)
+	for level := Writable; level <= closedLevel; level++ {
+		var h Header
+		if _, err := h.read((&Header{Level: level}).Append(nil)); err != nil {
+			t.Fatal(err)
+		}
+		if h.rules != closedRules[level] {
+			t.Errorf("an entry of the released feature level %d has semantics version (rules) %d, want %d: new semantics belong to level %d",
+				level, h.rules, closedRules[level], openLevel)
+		}
 	}
 }
 
 // TestNewestFeatureLevelRisesOnlyWithFormatChange checks that Newest rises only together with new data, because a higher level ends the
 // rollback to the last release.
 func TestNewestFeatureLevelRisesOnlyWithFormatChange(t *testing.T) {
-	hasAddition := openTables != "" || newestRules > closedRules
+	hasAddition := openTables != "" || newestRules > closedRules[closedLevel]
 	for kind := range byte(math.MaxUint8) {
 		hasAddition = hasAddition || (newOp(kind) != nil && kindLevel(kind) == openLevel)
 	}
@@ -160,18 +164,25 @@ func TestReleasedFeatureLevelsUseOnlyReleasedTables(t *testing.T) {
 		}
 		declared = append(declared, letter...)
 	}
-	listed := []byte(closedTables + openTables)
+	listed := []byte(closedTables[closedLevel] + openTables)
 	slices.Sort(declared)
 	slices.Sort(listed)
 	if !bytes.Equal(declared, listed) {
 		t.Errorf("the declared tables are %q, want %q: list a new table in openTables, and write to it only at level %d",
 			declared, listed, openLevel)
 	}
+	for level := Writable; level <= closedLevel; level++ {
+		checkOnlyReleasedTablesHaveRows(t, level)
+	}
+}
+
+// checkOnlyReleasedTablesHaveRows applies random logs of a closed level.
+func checkOnlyReleasedTablesHaveRows(t *testing.T, level Level) {
 	for seed := range 10 {
 		rapid.Custom(func(rt *rapid.T) bool {
 			m, w := New(recordedLimits), newEntryGenerator(rt)
 			defer m.Close()
-			w.level, w.maxLevel = closedLevel, closedLevel
+			w.level, w.maxLevel = level, level
 			for i := range uint64(100) {
 				m.Begin()
 				if err := m.Apply(i+1, 1, w.drawEntry()); err != nil {
@@ -180,7 +191,7 @@ func TestReleasedFeatureLevelsUseOnlyReleasedTables(t *testing.T) {
 				m.Commit()
 				w.learnHolders(m)
 				for table := range byte(math.MaxUint8) {
-					if strings.IndexByte(closedTables, table) < 0 {
+					if strings.IndexByte(closedTables[level], table) < 0 {
 						m.Store().Rows(store.Table(table), nil, func(string, string) bool {
 							t.Fatalf("seed %d, entry %d: the unreleased table %q has a row at level %d", seed, i+1, table, m.Level())
 							return false

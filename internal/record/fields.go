@@ -12,7 +12,7 @@ type Field uint64
 // The field numbers. A number is never reused, even if nothing writes it any more. A field may be written only once the cell has
 // reached the field's feature level.
 //
-// The levels up to 6 are closed, and own the numbers below 170.
+// The levels up to 7 are closed, and own the numbers below 190.
 const (
 	RightsFields Field = 10 // in an access control command: the optional fields of its records
 	GrantUntil   Field = 11 // in a role grant: the cluster time at which the grant expires
@@ -71,10 +71,7 @@ const (
 	RulesNumber Field = 149 // in an entry header: the number of the rules with which the entry is applied
 
 	Unhealthy Field = 160 // in a resignation or tenure: the leader has failed its health check
-)
 
-// The fields of level 7.
-const (
 	Force         Field = 180 // in an operator's command: do not wait for the holder to confirm its stop
 	Stopping      Field = 181 // in the record of a lock or election: until when a lost grant keeps its place
 	Heir          Field = 182 // in the record of an election with Stopping: the designated successor
