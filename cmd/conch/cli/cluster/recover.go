@@ -27,8 +27,8 @@ majority of the nodes have permanently lost their data. The data directory is ta
 CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 
 The command fails if a member or a node at --endpoints has a leader, or is running but cannot be asked.
-With TLS, pass --cacert. A node that this machine cannot reach counts as down, so rule out a network
-partition yourself.
+With your own certificates, pass --cacert. A node that this machine cannot reach counts as down, so rule
+out a network partition yourself.
 
 Writes that had not reached this node are lost, even if they were acknowledged. If several nodes
 survive, choose the node with the highest Raft term, or on a tie the highest index (see --dry-run).
