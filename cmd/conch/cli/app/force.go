@@ -10,8 +10,7 @@ import (
 
 // ForceHelp is the help paragraph about --force, for the commands that take a lock or a leadership away from its holder.
 const ForceHelp = `--force skips the wait for the holder, also if an earlier command has started that wait. Only the lock
-delay of the holder's request remains. Use --force only if the holder is down: a holder that is merely
-cut off keeps working, and only resources that check the fencing token are then protected.`
+delay of the holder's request remains. A holder that is merely cut off keeps working.`
 
 // AddForceFlag registers --force. variable is the flag's environment variable, which differs by command, so that a setting for one
 // command never forces another.

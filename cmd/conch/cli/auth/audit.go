@@ -19,9 +19,7 @@ func AuditCommand() *cobra.Command {
 	var since string
 	c := &cobra.Command{
 		Use: "audit", Short: "Show the audit log",
-		Long: `The audit log records administrative actions: locks, leaderships and sessions that an operator ended
-by force, deleted key ranges, backups, restores, and changes to members, settings and permissions.
-Each line shows the time, the identity, its address and the reason.
+		Long: `Lists administrative actions, each with its time, identity, address and reason.
 
 The cluster keeps up to 100,000 events or 32 MiB. When the audit log is full, the cluster groups the
 events by the first segment of their identity (team-a in team-a/cron), and drops old events from the

@@ -25,9 +25,7 @@ func authEnableCommand() *cobra.Command {
 without credentials are rejected. Existing sessions keep their locks until the sessions expire.
 
 The first run creates the identity admin and prints its access token, which is shown only once.
-Creating the first administrator requires read access to a node's data directory, so run the command
-on that node's machine, as root or as the node's user. The data directory is taken from --data-dir,
-CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
+To create that first administrator, run the command on a node's machine, as root or as the node's user.
 
 The command covers every cell, or fails and names the cells that stay open. The new token also
 administers the cells that had no administrator. With --cell NAME, it covers only that cell.

@@ -101,8 +101,7 @@ func cellsAdminCommand() *cobra.Command {
 		Use: "admin NAME --out FILE", Short: "Create a new access token for a cell's administrator",
 		Long: `Issues a new access token for the identity "admin" of the cell NAME, and revokes the old tokens of
 "admin". The new token has all permissions in that cell. Only an administrator of the default cell can
-run this command. An administrator of the default cell needs such an access token to work in another
-cell, because each cell has its own permissions.`,
+run this command.`,
 		Example: "  conch cells admin billing --out billing.token",
 		Args:    requireCellName(app.ExactArgs("NAME")),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {

@@ -39,9 +39,8 @@ is kept in the subdirectory before-recovery.
 
 In a cluster with several cells, only the selected cell (--cell) is recovered; the other cells are
 unchanged. Run the command once for each cell that has lost its quorum. You can recover the default
-cell even on a learner (a non-voting member). The default cell's former voters become voters again
-once they have caught up. When you recover a cell other than the default cell, its other replicas are
-deleted and rebuilt from this node's replica.`,
+cell even on a learner (a non-voting member). The other replicas of the recovered cell are
+rebuilt from this node's replica.`,
 		Example: `  conch members recover --data-dir /var/lib/conch --dry-run
   conch members recover --data-dir /var/lib/conch
   conch members recover --data-dir /var/lib/conch --cell billing`,

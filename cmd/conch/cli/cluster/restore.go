@@ -103,18 +103,9 @@ their old names, each cell moves back to the nodes that hosted it. For a directo
 restores the newest backup of all cells, but fails if the cluster was recreated empty after an older
 one. --quota, --history-age and --history-revisions change only the default cell.
 
-Stop all nodes of the old cluster first. Old nodes cannot join the new cluster with their old data.
-
-  - Keys have the values that they had in the backup. Keys attached to a session are deleted.
-  - All sessions end, and all locks are released. A lock that was held in the backup cannot be
-    acquired for its holder's TTL plus its lock delay, because the holder may still be running.
-  - If the clocks are correct, new fencing tokens, revisions and session IDs are higher than those
-    of the old cluster and of every earlier restore. If a clock was wrong or an earlier restore used
-    --above, pass the highest token that your resources have seen as --above.
-  - Access tokens and passwords revoked after the backup are valid again. --revoke-credentials
-    revokes every access token, password and JWT issued so far.
-  - An identity that was blocked after the backup is no longer blocked. Use --block to block the
-    identity again.`,
+Stop all nodes of the old cluster first. All sessions end, and a lock that was held in the backup stays
+unavailable for its holder's TTL and lock delay. Credentials that were revoked after the backup are
+valid again, unless you pass --revoke-credentials or --block. docs/backup.md has the details.`,
 		Example: `  sudo conch snapshot restore /backup/conch.snapshot --name n1 --peer 10.0.0.1:7754
   ssh backup 'cat conch.snapshot' | conch snapshot restore - --data-dir /var/lib/conch --name n1 --peer 10.0.0.1:7754`,
 		Args: app.ExactArgs("FILE"),

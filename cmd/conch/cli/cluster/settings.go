@@ -30,9 +30,8 @@ Set --max-cell-quota in the default cell to limit the --quota that all other cel
 themselves. --max-cell-quota does not change existing quotas, and does not limit conch cells create
 --quota.
 
---zookeeper-addresses lists the nodes' client addresses in the znode /zookeeper/config; it is off in a
-new cluster. While --zookeeper-addresses is on, Apache Curator clients replace their connection string
-with the nodes' addresses, and can lose their chroot path.`,
+Leave --zookeeper-addresses off: Apache Curator clients replace their connection string with the
+listed addresses, and can lose their chroot path.`,
 		Example: "  conch settings\n  conch settings --quota 4GiB --history-age 2h\n  conch settings --max-cell-quota 1GiB",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

@@ -65,10 +65,8 @@ DIR. Other files are never removed, and neither are backups from before the clus
 With --every, the command runs until it is stopped, retries failed backups, and warns when one is
 overdue. A restart does not reset the schedule.
 
-For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory. Set the
-credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a role (see docs/backup.md). For
-S3-compatible storage, also set AWS_ENDPOINT_URL. conch snapshot ls, verify and restore also accept
-s3:// URLs.
+For object storage, use s3://BUCKET/NAME as a file, or s3://BUCKET/PREFIX/ as a directory, also in
+conch snapshot ls, verify and restore. See docs/backup.md for the credentials.
 
 If the cluster cannot start, --data-dir reads the data directory of a stopped node without changing
 it. Among backups from several nodes, the newest has the highest Raft term, or on a tie the highest

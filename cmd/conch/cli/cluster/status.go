@@ -18,10 +18,7 @@ func StatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show cluster health: nodes, leader, data size and warnings",
 		Long: `Shows the nodes and the data of the selected cell, and its warnings. In the default cell, the warnings
-cover the whole cluster: cells that lack a leader or a replica, nodes that should be voters but are
-not, and compatible APIs (such as etcd's) that are configured for a missing cell, or for different
-cells on different nodes. With three zones, they also name the cells that would not survive the loss
-of a zone.
+cover the whole cluster.
 
 Warnings about long holds, expiring sessions, elections without a leader, unsafe settings and failed
 jobs do not affect --check. To check jobs, use conch jobs ls --check.`,

@@ -22,8 +22,7 @@ func UICommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ui", Short: "Open the web UI",
 		Long: `Opens the web UI of the first reachable node in --endpoints, and prints its URL. If no browser is
-available, such as over SSH, conch only prints the URL. The web UI shows locks with their holders and
-waiters, elections, sessions, nodes and warnings.`,
+available, such as over SSH, conch only prints the URL.`,
 		Example: "  conch ui\n  conch ui --endpoints 10.0.0.1:7654 --print",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

@@ -43,15 +43,8 @@ because their owners recreate them. Revision numbers are not preserved.
 A repeated import copies all keys again, and deletes from Conch the keys that etcd's history shows as
 deleted. Keys that were created or changed in Conch are deleted only with --delete.
 
-With --follow, the import keeps copying changes. To migrate:
-
-  1. Start the import with --follow.
-  2. Stop the applications that write to etcd.
-  3. Interrupt the import while etcd is still reachable. Before it exits, the import copies the
-     remaining changes and confirms that the copy is complete.
-  4. Start the applications with the address of Conch.
-
---dry-run writes nothing, and reports keys that exceed Conch's size limits.`,
+With --follow, the import keeps copying changes. Stop the applications that write to etcd, and then
+interrupt the import. Before it exits, it copies the remaining changes.`,
 		Example: "  conch import etcd --from 10.0.0.7:2379 --dry-run\n  conch import etcd --from 10.0.0.7:2379 --follow",
 		Args:    app.ExactArgs(),
 	}

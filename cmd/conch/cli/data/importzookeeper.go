@@ -38,15 +38,8 @@ ZooKeeper. Znodes that exist only in Conch are kept, unless you pass --delete.
 Ephemeral znodes are skipped, because their owners recreate them. Container and TTL znodes become
 persistent, because ZooKeeper does not report their type. Zxids are not preserved.
 
-With --follow, the import keeps copying changes. To migrate:
-
-  1. Start the import with --follow.
-  2. Stop the applications that write to ZooKeeper.
-  3. Interrupt the import while ZooKeeper is still reachable. Before it exits, the import copies
-     the remaining changes and confirms that the copy is complete.
-  4. Start the applications with the address of Conch.
-
---dry-run writes nothing, and reports znodes that exceed Conch's size limits.`,
+With --follow, the import keeps copying changes. Stop the applications that write to ZooKeeper, and
+then interrupt the import. Before it exits, it copies the remaining changes.`,
 		Example: "  conch import zookeeper --from 10.0.0.7:2181 --dry-run\n  conch import zookeeper --from 10.0.0.7:2181 --path /solr --follow",
 		Args:    app.ExactArgs(),
 	}

@@ -33,10 +33,7 @@ func jobsStatus() *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Show the recent runs, missed periods and live replicas of a job",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `For a job that alerts, the output ends with the next step. For a failed job, it also says how and where
-the run ended, and where to find its output.
-
-Replicas of conch cron that have the same line for the job show the same LINE HASH. To see the replicas,
+		Long: `Replicas of conch cron that have the same line for the job show the same LINE HASH. To see the replicas,
 you need permission to read the keys under the job's path.`,
 		Example: "  conch jobs status backup\n  conch jobs status backup -o json | jq '.runs[-1].exit'",
 		Args:    app.NameAndArgs(),

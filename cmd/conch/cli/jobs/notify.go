@@ -39,9 +39,8 @@ choose a job's name, so put these variables in double quotes.
 PREFIX selects jobs, locks and elections by name. Without PREFIX, the command covers all jobs that your
 identity may read.
 
-A pass sends at most 20 messages. The last message counts the others, which are left to the next pass.
-If CMD fails, the pass continues with the other messages, and then fails. The next pass repeats the
-message after all others.
+A pass sends at most 20 messages, and leaves the others to the next pass. If CMD fails, the pass sends
+the other messages and then fails, and the next pass repeats the message.
 
 Run this command as a job, so that only one machine sends. A job may run it several times with different
 command lines, and each CMD gets all messages. Outside a job, only the first CMD gets a message. The

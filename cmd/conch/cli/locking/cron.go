@@ -39,16 +39,12 @@ run. At each due time, one replica starts the job within about a second, and log
 result. A due time that falls into an outage or a restart is caught up until the job's --grace has
 passed. Any replica can take the next attempt of a job with --retry or --attempts.
 
-With CONCH_ALLOW_RUN=true above a job's line, conch jobs run and the web UI can make a replica run that
-line now.
-
 Two defaults differ from conch once. --leftovers is leave, so background processes may finish. Without
 retries, --ttl is a tenth of the period, at most half of --grace, and between 10s and 5m.
 
 Lines are read as in Debian's cron: the shell gets \ for \\ and %% for \%%, and the text after any other %%
 is standard input. Commands start in HOME if FILE sets it, and otherwise in the directory of conch cron.
-Their output passes through. If that output is a socket or a file, they get a pipe, so that they can open
-/dev/stdout and /dev/stderr.
+Their output passes through.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. A line that sets
@@ -57,9 +53,6 @@ CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherit
 With MAILTO in FILE, the replica that ran a job mails its output, or its failure, through sendmail. A mail
 has at most %d MiB of output. MAILFROM, CONTENT_TYPE and CONTENT_TRANSFER_ENCODING work as in cron. For
 alerts about jobs that are late or have lost their machine, see conch jobs notify.
-
-A missing sendmail, an invalid MAILTO, a missing HOME or a job's --timeout fails --check, and makes the
-job alert. The job still runs, except without its HOME. To limit a run, use --at-most.
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use,
 and its first job gets a warning. A running command is never stopped by an edit, and retries use the new

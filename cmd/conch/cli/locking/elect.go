@@ -60,20 +60,13 @@ leadership, so they never affect a later leader.
 Candidates are elected in arrival order. Each --priority point moves a candidate ahead as if it had
 waited one minute longer (see --aging).
 
---at-least sets a minimum time between this leader's election and the next, even if CMD exits sooner.
-Use --at-least so that a short job does not run a second time when a machine with a slow clock starts
-it late. --at-most sets a maximum time as leader, after which CMD is stopped.
-
 --health-cmd is a shell command that must exit with 0 for this process to campaign. A leader stops CMD
-and resigns after --health-failures consecutive failures. The health check also runs before CMD is
-started. The health check's environment has CONCH_ELECTION, and CONCH_TOKEN while this process is the
-leader.
+and resigns after --health-failures consecutive failures. The check also runs before CMD starts,
+and gets CONCH_ELECTION, and CONCH_TOKEN while this process leads.
 
---listen-health serves /leader for a load balancer: 200 while this process leads, and 503 otherwise.
-It also serves /healthz, which is 200 on every candidate.
-With --listen-health, the next leader waits for the lock delay even after an orderly resignation, so
-that the load balancer can first stop routing to the old leader. Set --lock-delay above the time that
-the load balancer needs to mark a backend as down.
+--listen-health also serves /healthz, which is 200 on every candidate. With that flag, the next leader
+waits for the lock delay even after a resignation. Set --lock-delay above the time that the load
+balancer needs to mark a backend as down.
 
 ` + shardsHelp + `
 

@@ -91,9 +91,8 @@ leader. With --must-exist, a missing election is an error.`,
 }
 
 // leaderTokenHelp is the help paragraph about --token.
-const leaderTokenHelp = `--token identifies the leader by its fencing token. --token defaults to CONCH_TOKEN under conch elect
-NAME, and to the current leader's token otherwise. The command fails if the token is stale, so it
-never affects a later leader by mistake.`
+const leaderTokenHelp = `--token defaults to CONCH_TOKEN under conch elect NAME, and to the current leader's token otherwise.
+The command fails if the token is stale.`
 
 // leaderAction holds the arguments of a command that acts on an election's current leader: proclaim, resign or transfer.
 type leaderAction struct {

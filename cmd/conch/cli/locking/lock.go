@@ -62,8 +62,7 @@ a token that is lower than the highest it has seen.
 
 ` + fenceHelp + `
 
-With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
-conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
+A nested conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
 
 A lock does not exclude the leader of an election with the same name. So conch lock fails with exit
 code 75 if that election has a leader when conch starts, unless conch runs under that leader. To replace
@@ -75,15 +74,10 @@ Without CMD, conch prints NAME and TOKEN, and holds the lock until it is interru
 process exits. Under nohup (SIGHUP ignored), or if the parent is PID 1, conch keeps the lock after the
 parent exits. Without CMD, conch never confirms a stop, so the lock delay always follows a loss.
 
---at-least sets a minimum hold time, which applies even if CMD exits sooner. Use --at-least so that a
-short job does not run a second time when a machine with a slow clock starts it late. --at-most sets a
-maximum hold time, after which the lock is revoked and CMD is stopped.
-
 To hold a lock across several commands or machines, use conch locks acquire.
 
-To skip a run while the lock is held, use --try -E 0 --quiet: a skipped run prints nothing and exits
-with code 0. For a cron job on several machines, use conch cron or conch once instead. With --try, a
-short job can finish before another machine tries the lock, and then runs twice.`,
+For a cron job on several machines, use conch cron or conch once. With --try, a short job can finish
+before another machine tries the lock, and then runs twice.`,
 		Example: `  conch lock backup -- ./backup.sh /srv
   conch lock sync --try -E 0 --quiet -- ./sync.sh  # skip the run if another one is in progress
   conch lock report --wait 30s --ttl 5s -- make report

@@ -42,9 +42,7 @@ func (r *onceOptions) command() *cobra.Command {
 		Use:         "once NAME --cron EXPRESSION [flags] -- CMD ARG…",
 		Short:       "Run a command once per period across many machines (distributed cron)",
 		Annotations: app.Traits{FirstArg: app.JobName, RunsProgram: true}.Annotations(),
-		Long: `Put the same line in the crontab of every machine, or use conch cron:
-
-  30 2 * * 1-5   conch once backup --cron '30 2 * * 1-5' --quiet -- ./backup.sh
+		Long: `Put the same line in the crontab of every machine, or use conch cron.
 
 In each period, exactly one call for NAME runs CMD, even if the machines' clocks differ by a minute.
 All other calls in the period exit immediately with code 0 (see -E). If the previous period's command
@@ -87,13 +85,9 @@ CMD runs under the lock NAME, with the same signal handling and environment vari
 conch lock. CONCH_PERIOD contains the start time of the period. If --fence cannot advance the fence,
 the run fails with exit code 126.
 
-If this machine's clock differs from the cluster's by more than 2 minutes, and the two clocks
-therefore disagree about the current period, conch reports the clock skew and exits with code 71
-instead of 0.
+If a wrong clock on this machine moves the call into another period, the exit code is 71 instead of 0.
 
-The key once/NAME stores a job's history. To inspect or pause a job, use conch jobs, whose subcommands
-also work after conch once. A job may have the same name as a subcommand: with a schedule, as in
-conch once pause --every 1h -- CMD, the word is the job's name.`,
+To inspect or pause a job, use conch jobs.`,
 		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once dump --cron @daily --attempts 3 --join -- ./dump.sh && conch once upload --cron @daily -- ./upload.sh
   conch jobs ls`,

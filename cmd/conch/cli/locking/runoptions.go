@@ -33,16 +33,12 @@ delay (--lock-delay), so a crashed holder is replaced after --ttl plus the lock 
 is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD is gone 0.5s before the
 lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up.
 
-Two holders can also run at once in other cases, for example if the holder's machine was paused. Only
-the fencing token then protects the resource. For the list, see "When two holders can overlap" in
-docs/semantics.md.
+For the cases in which two holders can still overlap, see docs/semantics.md.
 
 Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
 systemd-run). If the lock is lost, conch reports the processes that it could not stop, until they
 exit. If CMD starts a process through a daemon such as Docker, pass all CONCH_ environment variables
 to that process, so that conch can find and report it.
-
-On macOS and the BSDs, CMD always has its own process group, and conch stops only that group.
 
 Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers),
 and always if the lock is lost.

@@ -18,8 +18,7 @@ func TokenCommand() *cobra.Command {
 immediately before writing to a resource that cannot check fencing tokens itself.
 
 The check cannot prevent every stale write, because the lock can be lost between the check and the
-write. For full protection, a new holder stores its token in the resource before it reads, and the
-resource rejects writes with lower tokens.`,
+write. For full protection, see docs/fencing.md.`,
 		Example: `  conch token check backup "$CONCH_TOKEN" && mv out.tmp out`,
 		Args:    app.NameAndArgs("TOKEN"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
