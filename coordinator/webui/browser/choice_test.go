@@ -55,6 +55,16 @@ func TestActionAppliesToChosenObject(t *testing.T) {
 			w.t.Errorf("the holders after the break are %q, want %q", hosts, want)
 		}
 	})
+	w.run("b spares the other holder if the selected holder has left", func(w *uiHarness) {
+		w.holdLock("reader-1", "prices", sdk.Shared())
+		selected := w.holdLock("reader-2", "prices", sdk.Shared())
+		tab := w.openTab(0, "#/lock/prices", desktop)
+		w.runSteps(
+			waitForText(tab, "Break…"), pressKeys(tab, "j", "j"), func() error { return selected.Unlock(w.t.Context()) },
+			waitForText(tab, "no longer listed"), pressKeys(tab, "b"),
+			waitUntil(tab, "document.activeElement.innerText === 'reader-2' && !document.querySelector('dialog[open]')"),
+		)
+	})
 	w.run("transfer goes to the chosen candidate", func(w *uiHarness) {
 		leader := w.electWithStandbys("primary")
 		tab := w.openTab(0, "#/election/primary", desktop)

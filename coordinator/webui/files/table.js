@@ -31,7 +31,7 @@ function head(v, c) {
  * @param {R[]} rows
  * @param {string[]} keys identify the rows, so that focus and selection follow a row that moves
  * @param {string} [kind] its class
- * @param {(row: R) => boolean} [gone] whether a row keeps its place and has nothing more to say
+ * @param {(row: R) => boolean} [gone] whether a row keeps only its place and its first cell, which may have the focus
  */
 export function table(v, label, columns, rows, keys, kind = '', gone = () => false) {
   const all = columns;
@@ -41,7 +41,7 @@ export function table(v, label, columns, rows, keys, kind = '', gone = () => fal
     <thead role="rowgroup"><tr role="row">${columns.map((c) => keyed(all.indexOf(c), head(v, c)))}</tr></thead>
     <tbody role="rowgroup">${rows.map((r, row) => keyed(keys[row], html`<tr role="row">${columns.map((c, i) => keyed(all.indexOf(c), html`
       <td role="cell" class="${c.class ?? ''} ${c.mark?.(r) ?? ''}" data-label=${c.label ?? nothing}>${
-        gone(r) ? (i ? '' : html`${c.show(r)} <small>no longer listed</small>`) : c.show(r) || ''}</td>`))}</tr>`))}</tbody>
+        (!i || !gone(r)) && c.show(r) || ''}${!i && gone(r) ? html` <small>no longer listed</small>` : nothing}</td>`))}</tr>`))}</tbody>
   </table>`;
 }
 
