@@ -1,6 +1,7 @@
 package webui
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/conch-lock/conch/sessions"
@@ -20,8 +21,8 @@ func (t *searchText) addLabels(list sessions.Labels) {
 	}
 }
 
-// searchTerm is one word of a search. A word of the form key=value matches a part of the name, or a whole label. Any other word matches
-// a part of the name or of a label.
+// searchTerm is one word of a search. A word of the form key=value matches a part of the name, a whole label, or a whole word of a
+// label's value, such as a command's flag. Any other word matches a part of the name or of a label.
 type searchTerm struct {
 	word string
 	// labelPhrase is the search from the word on, with a trailing space, because a label's value may have several words. It is empty
@@ -47,12 +48,15 @@ func (k Key) searchTerms() (terms []searchTerm) {
 
 // matches reports whether the term matches a searchText.
 func (t searchTerm) matches(text string) bool {
-	if t.labelPhrase == "" {
-		return strings.Contains(text, t.word)
+	if isPart := strings.Contains(text, t.word); !isPart || t.labelPhrase == "" {
+		return isPart
 	}
 	name, labels, _ := strings.Cut(text, "\n")
 	for label := range strings.SplitSeq(labels, "\n") {
 		if rest, ok := strings.CutPrefix(t.labelPhrase, label); ok && strings.HasPrefix(rest, " ") {
+			return true
+		}
+		if _, value, _ := strings.Cut(label, "="); slices.Contains(strings.Fields(value), t.word) {
 			return true
 		}
 	}
