@@ -136,3 +136,28 @@ func TestLockListFitsIntoSpareMemoryAndReportsOmittedLocks(t *testing.T) {
 		}
 	}
 }
+
+func TestLockViewNamesOnlyOtherLocksThatViewerMaySee(t *testing.T) {
+	s := newPageHarness(t)
+	s.applyOps(acquireOp(1, 1, "a/cache", "a/db", "b/payroll"), acquireOp(2, 1, "a/db", "a/queue", "b/merger"))
+	teamA := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
+	for _, c := range []struct {
+		part           *Part
+		holder, waiter []string
+	}{
+		{nil, []string{"a/cache", "b/payroll"}, []string{"a/queue", "b/merger"}},
+		{&Part{Locks: teamA, Elections: teamA, Sessions: teamA}, []string{"a/cache", ""}, []string{"a/queue", ""}},
+	} {
+		s.part = c.part
+		p := s.nextFrame(Request{View: "lock", Name: "a/db"})
+		if got := p.tables["holders"].rows[0].(holderRow).OtherLocks; !slices.Equal(got, c.holder) {
+			t.Errorf("the holder's other locks are %q, want %q", got, c.holder)
+		}
+		if got := p.tables["queue"].rows[0].(waiterRow).OtherLocks; !slices.Equal(got, c.waiter) {
+			t.Errorf("the waiter's other locks are %q, want %q", got, c.waiter)
+		}
+		if got := p.objects["lock"].(lockDetails).FirstWaiter.OtherLocks; !slices.Equal(got, c.waiter) {
+			t.Errorf("the other locks of the first waiter in the header are %q, want %q", got, c.waiter)
+		}
+	}
+}
