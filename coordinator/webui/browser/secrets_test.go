@@ -78,6 +78,17 @@ func TestLogOutEndsLogin(t *testing.T) {
 			waitForNoText(tab, "has not confirmed"), checkCopy,
 		)
 	})
+	w.run("a failover leaves no login at the first node", func(w *uiHarness) {
+		first := w.nodes.Nodes()[0]
+		isAtFirst := fmt.Sprintf("location.host === %q", first.Endpoint)
+		tab := w.openTab(0, "#/cluster", desktop)
+		w.runSteps(
+			submitLogin(tab, "ann", "right-horse"), waitForText(tab, "(3 of 3 up)"), first.Kill, waitUntil(tab, "!("+isAtFirst+")"),
+			first.Start, submitLogin(tab, "ann", "right-horse"), waitForText(tab, "(3 of 3 up)"),
+			click(tab, "#who button", ""), waitForText(tab, "Log in to Conch"),
+			runScript(tab, "history.back()"), waitUntil(tab, isAtFirst+" && document.querySelector('.login') && !sessionStorage.length"),
+		)
+	})
 }
 
 func TestLoginFormExplainsWrongSecretsAndAcceptsOutputOfAccess(t *testing.T) {

@@ -3,6 +3,7 @@
 
 /** @import { Connection, Picture, Time } from './types.js' */
 import { html, nothing } from './html.js';
+import { logout } from './login.js';
 import { moment, sentence } from './words.js';
 
 /** How long the node has to come back. */
@@ -35,9 +36,10 @@ export function banner({ picture, connection, since, now }) {
   const others = c.others ?? [], left = Math.ceil((since + patience - performance.now()) / 1000), goes = !stays && others.length > 0 && direct(c.endpoint);
   if (goes && left <= 0) {
     stays = true; // once; the way back leads to this picture
+    logout(); // Log out at the other node cannot reach the login that is stored for this address.
     location.assign(at(others[Math.floor(Math.random() * others.length)]));
   }
   return html`<p class="banner" role="alert"><b class="red">Connection to ${c.node} lost.</b> Showing data from ${moment(picture.now, now)}. ${connection.message}</p>
     <p class="banner">${goes ? html`Switching to another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay on this node</button>` : 'Retrying…'}
-      ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)}>${o}</a> `)}` : nothing}</p>`;
+      ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)} @click=${logout}>${o}</a> `)}` : nothing}</p>`;
 }
