@@ -248,6 +248,7 @@ type electionRow struct {
 	DelayedUntil int64       `json:"delayed,omitempty"` // end of the lock delay
 	Waiting      int         `json:"waiting,omitempty"`
 	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
+	Successor    jsonID      `json:"heir,omitempty"` // the session that leads next because of a transfer or a preemption
 	MayHandOver  bool        `json:"may"`            // the viewer may transfer the leadership
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former leader, if it keeps its place
@@ -284,6 +285,9 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		r.Failure, _ = failedterms.ReportedFailure(v.Record.Predecessor())
 		if v.Record.Delayed > c.m.Now() {
 			r.DelayedUntil = c.wallMillis(v.Record.Delayed)
+		}
+		if c.m.Elections().Find(v.Record.Heir) != nil {
+			r.Successor = jsonID(v.Record.Heir.Session)
 		}
 	}
 	for _, s := range v.Standing {

@@ -22,7 +22,7 @@ func (w *uiHarness) storeJob(name string, record once.Record) {
 }
 
 // startReplica runs conch cron until the test ends.
-func (w *uiHarness) startReplica(crontab string) {
+func (w *uiHarness) startReplica(crontab string) *os.Process {
 	w.t.Helper()
 	program, _ := binary() // newUIHarness has checked the error.
 	file := filepath.Join(w.t.TempDir(), "crontab")
@@ -30,6 +30,7 @@ func (w *uiHarness) startReplica(crontab string) {
 	replica.SysProcAttr = cluster.ProcessAttributes()
 	w.runSteps(func() error { return os.WriteFile(file, []byte(crontab), 0o600) }, replica.Start)
 	w.t.Cleanup(func() { _ = replica.Wait() }) // The end of the test's context has killed the replica.
+	return replica.Process
 }
 
 // showsAdviceOf returns a step that waits until the page has the part of a command's output that a pattern selects.
@@ -63,6 +64,13 @@ func TestPageAdvisesAsCLIDoes(t *testing.T) {
 			waitForText(tab, "Pause…"), waitForNoText(tab, "Run now…"), waitForText(tab, "CONCH_ALLOW_RUN=true"),
 			visitView(tab, "#/job/open"), waitForText(tab, "1 live"), click(tab, "button", "Run now…"), submitDialog(tab, "x"),
 			waitForText(tab, "The run succeeded on"),
+		)
+	})
+	w.run("Run now is not offered for a job of conch once", func(w *uiHarness) {
+		tab := w.openTab(0, "#/job/report", desktop)
+		w.runSteps(
+			w.conch("once", "report", "--cron", "0 0 1 1 *", "--grace", "8784h", "--", "true"), waitForHealthyJob(tab),
+			waitForText(tab, "Pause…"), waitForNoText(tab, "Run now…"), waitForText(tab, "Run now needs a listed replica"),
 		)
 	})
 	w.run("without a quorum", func(w *uiHarness) {

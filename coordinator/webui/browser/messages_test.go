@@ -20,10 +20,10 @@ func interceptCalls(tab *Tab, method, script string) func() error {
 func TestMessageIsAboutItsActionWhileItIsTrue(t *testing.T) {
 	w := newUIHarness(t)
 	w.run("another run is not the requested run", func(w *uiHarness) {
+		replica := w.startReplica("CONCH_ALLOW_RUN=true\n# conch: report\n0 0 1 1 * true\n")
 		tab := w.openTab(0, "#/job/report", desktop)
 		w.runSteps(
-			w.conch("once", "report", "--cron", "0 0 1 1 *", "--grace", "8784h", "--", "true"), waitForHealthyJob(tab),
-			click(tab, "button", "Run now…"), submitDialog(tab, "x"), waitForText(tab, "Waiting for a replica"),
+			click(tab, "button", "Run now…"), replica.Kill, submitDialog(tab, "x"), waitForText(tab, "Waiting for a replica"),
 			w.conch("once", "run", "report", "--", "true"),
 			waitUntil(tab, "/The request started no run|No replica took the request/.test(document.body.innerText)"),
 		)
@@ -32,13 +32,14 @@ func TestMessageIsAboutItsActionWhileItIsTrue(t *testing.T) {
 		leader := w.electWithStandbys("primary")
 		tab := w.openTab(0, "#/election/primary", desktop)
 		w.runSteps(
-			waitForText(tab, "3 candidates waiting"), click(tab, "button", "Transfer leadership…"), submitDialog(tab, "x"),
-			waitUntil(tab, element("main [role=status]", "db-2 becomes the leader when db-1 has stopped.")),
+			waitForText(tab, "3 candidates waiting"), click(tab, "button", "Transfer leadership…"),
+			click(tab, "dialog label", "db-3"), submitDialog(tab, "x"),
+			waitUntil(tab, element("main [role=status]", "db-3 becomes the leader when db-1 has stopped.")),
 			func() error {
 				<-leader.Done()
 				return leader.EndDelay(w.t.Context())
 			},
-			waitForText(tab, "Leadership of primary transferred to db-2."),
+			waitForText(tab, "Leadership of primary transferred to db-3."),
 		)
 		e, err := w.client.ShowElection(w.t.Context(), "primary")
 		if err != nil {

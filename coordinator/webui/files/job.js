@@ -106,11 +106,11 @@ function problemBanner(v, job) {
   return html`<p class="warning ${stateOf(job).colour === 'red' ? 'failure' : ''}">This job ${problem}. ${job.advice?.map(sentence).join(' ')}</p>`;
 }
 
-/** Says why no replica can take a request to run a job, or returns ''. A replica that is not listed may take it. @param {View} v @param {Job} job */
+/** Says why Run now is missing for a job with a cron schedule, or returns ''. @param {View} v @param {Job} job */
 function runObstacle(v, job) {
   const listed = [...v.picture.tables.replicas?.rows.values() ?? []];
-  if (job.deserted) return 'Run now needs a live replica.';
-  return listed.length && !listed.some((r) => r.allowsRun) ? 'Run now needs CONCH_ALLOW_RUN=true above the job’s line in the crontab.' : '';
+  if (!job.cron || listed.some((r) => r.allowsRun)) return '';
+  return `Run now needs ${listed.length ? 'CONCH_ALLOW_RUN=true above the job’s line in the crontab' : 'a listed replica of conch cron'}.`;
 }
 
 /** Offers the actions that the user may take. @param {View} v @param {Job} job */
@@ -141,12 +141,13 @@ export const streamRequest = () => ({ view: 'jobs' });
 /** @param {View} v */
 export function draw(v) {
   const { name } = v.route;
-  const { jobs, runs } = v.picture.tables, job = jobs?.rows.get(name);
+  const { jobs, runs, replicas } = v.picture.tables, job = jobs?.rows.get(name);
   if (!jobs || !runs) return title(v);
   if (!job) return html`${title(v)}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
   const problem = job.problem ? problemBanner(v, job) : nothing;
   if (job.invalid) return html`${title(v)}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
   const list = [...runs.rows.values()], request = requestStatus(v, job), obstacle = runObstacle(v, job);
+  const mayHaveUnlistedReplica = !job.deserted && !replicas?.total;
   return html`${title(v)}
     <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
       ${job.recent ? strip(job.recent) : nothing}${buttons(v, job)}
@@ -158,7 +159,7 @@ export function draw(v) {
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
     ['Show the runs', conch(v, 'jobs status', name)],
-    !!job.cron && !obstacle && ['Run the job now', conch(v, 'jobs run', name)],
+    !!job.cron && (!obstacle || mayHaveUnlistedReplica) && ['Run the job now', conch(v, 'jobs run', name)],
     job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)],
   ])}`;
 }

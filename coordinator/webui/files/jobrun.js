@@ -45,8 +45,7 @@ export function runQuestion(v, { name, last, pause }) {
     isReversible: true, reasonNote: 'optional, recorded in the lock’s history',
     facts: [['Last run', last ? `${last.result}, started ${moment(last.started, v.now)}` : 'none']],
     happens: [
-      html`<b>One replica runs the job’s line once</b>${v.picture.tables.replicas?.total ? '.'
-        : html`, if conch cron schedules the job with <code>CONCH_ALLOW_RUN=true</code>. No replica is listed, so that is unknown.`}`,
+      html`<b>One replica runs the job’s line once.</b>`,
       pause ? 'The job stays paused.' : 'If the job has not run in this period yet, this run replaces the scheduled run.',
     ],
     shell: conch(v, 'jobs run', name),

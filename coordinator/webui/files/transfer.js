@@ -35,7 +35,7 @@ function choice(a, v) {
 function progress({ name, labels, session }, chosen, { picture }) {
   const e = picture.election ?? picture.tables.elections?.rows.get(name), heir = host(chosen.labels, chosen.session);
   if (e?.session === chosen.session) return `Leadership of ${name} transferred to ${heir}.`;
-  return !e?.session && e?.next?.[0].session === chosen.session ? `${heir} becomes the leader when ${host(labels, session)} has stopped.` : '';
+  return e?.heir === chosen.session ? `${heir} becomes the leader when ${host(labels, session)} has stopped.` : '';
 }
 
 /** @param {Transfer} a @param {View} v @returns {Question} */

@@ -28,7 +28,7 @@ export interface Waiter extends Candidate {
 }
 export interface Election {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
-  delayed?: Time; stopping?: Stopping; waiting?: number; next?: Candidate[]; may: boolean;
+  delayed?: Time; stopping?: Stopping; waiting?: number; next?: Candidate[]; heir?: string; may: boolean;
 }
 export interface ShardGroup {
   name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
