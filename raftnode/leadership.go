@@ -201,11 +201,7 @@ func (l *leadership) isSendingLargeEntry(to NodeID) bool {
 			match = min(match, p.Match)
 		}
 	})
-	missing := 0
-	for _, e := range l.log.entries[max(match, l.log.baseIndex)-l.log.baseIndex:] {
-		missing += len(e.GetData())
-	}
-	return missing > maxTransferLagBytes
+	return l.log.dataBytesAfter(match) > maxTransferLagBytes
 }
 
 // transferInProgress reports whether raft would drop a proposal because of a transfer.

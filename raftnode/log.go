@@ -15,7 +15,7 @@ import (
 const entryOverhead = 24
 
 // raftLog is a replica's log and hard state, and implements raft.Storage. The entries since the last compaction are held in
-// memory. The newest entries may not be on disk yet; Raft tracks which.
+// memory, except for the data of stored entries (see log_stored.go). The newest entries may not be on disk yet; Raft tracks which.
 //
 // Invariant: entries[i].Index == baseIndex+1+i. Entries are never modified, because Raft and the peers' send queues share them.
 type raftLog struct {
@@ -26,6 +26,9 @@ type raftLog struct {
 	baseIndex uint64           // the index just before entries[0]
 	baseTerm  uint64
 	entries   []*raftpb.Entry
+	// stored locates the data of the first len(stored) entries, which were found on disk and have no data in memory.
+	stored  []wal.StoredEntry
+	readErr error // the failure to read stored entries, which stops the replica
 
 	// replicatedIndex is an index up to which every member has the log, according to the leader. It is 0 if none is known.
 	replicatedIndex uint64
@@ -62,16 +65,16 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if hi > l.lastIndex()+1 || lo >= hi {
 		return nil, raft.ErrUnavailable
 	}
-	all := l.entries[lo-l.baseIndex-1 : hi-l.baseIndex-1]
-	n, size := 0, uint64(0)
-	for n < len(all) {
-		size += uint64(len(all[n].GetData())) + entryOverhead
-		if n > 0 && size > maxSize {
+	from, end := int(lo-l.baseIndex-1), int(hi-l.baseIndex-1)
+	to, size := from, uint64(0)
+	for to < end {
+		size += uint64(l.dataBytes(to)) + entryOverhead
+		if to > from && size > maxSize {
 			break
 		}
-		n++
+		to++
 	}
-	return all[:n:n], nil
+	return l.withData(from, to)
 }
 
 // Term implements raft.Storage.
@@ -105,8 +108,8 @@ func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) {
 
 // withinWindow reports whether the entries after index leave space in the proposal window.
 func (l *raftLog) withinWindow(index uint64) bool {
-	return index >= l.baseIndex && l.lastIndex() < index+maxUncommittedEntries &&
-		entryBytes(l.entries[min(index, l.lastIndex())-l.baseIndex:]) < maxUncommittedBytes
+	count := l.lastIndex() - min(index, l.lastIndex())
+	return index >= l.baseIndex && count < maxUncommittedEntries && l.dataBytesAfter(index)+int(count)*entryOverhead < maxUncommittedBytes
 }
 
 // hasConfChangeAfter reports whether any entry after index is a membership change.
@@ -114,24 +117,6 @@ func (l *raftLog) hasConfChangeAfter(index uint64) bool {
 	return slices.ContainsFunc(l.entries[max(index, l.baseIndex)-l.baseIndex:], func(e *raftpb.Entry) bool {
 		return e.GetType() != raftpb.EntryNormal
 	})
-}
-
-// load fills the in-memory log with the entries found on disk. Entries older than the restored snapshot are kept for lagging
-// followers.
-func (l *raftLog) load(found []wal.Entry, used snapshotFile, s *raftpb.Snapshot) {
-	l.snapshot, l.baseIndex, l.baseTerm = s, used.index, used.term
-	if len(found) == 0 || found[len(found)-1].Index < used.index {
-		return
-	}
-	if found[0].Index <= used.index {
-		// The first entry is needed only for its term, which Raft uses for log matching.
-		l.baseIndex, l.baseTerm = found[0].Index, found[0].Term
-		found = found[1:]
-	}
-	for _, e := range found {
-		kind := raftpb.EntryType(e.Type)
-		l.entries = append(l.entries, &raftpb.Entry{Index: new(e.Index), Term: new(e.Term), Type: &kind, Data: e.Data})
-	}
 }
 
 // append adds entries; they may replace the end of the log.
@@ -143,6 +128,7 @@ func (l *raftLog) append(entries []*raftpb.Entry) {
 	if keep < uint64(len(l.entries)) {
 		// Messages that are being sent may still refer to the replaced entries, so the array must not be overwritten.
 		l.entries = l.entries[:keep:keep]
+		l.stored = l.stored[:min(int(keep), len(l.stored))]
 	}
 	l.entries = append(l.entries, entries...)
 }
@@ -151,7 +137,7 @@ func (l *raftLog) append(entries []*raftpb.Entry) {
 func (l *raftLog) install(s *raftpb.Snapshot) {
 	l.snapshot = s
 	l.baseIndex, l.baseTerm = s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()
-	l.entries = nil
+	l.entries, l.stored = nil, nil
 }
 
 // compact drops the entries up to and including index from memory.
@@ -159,9 +145,14 @@ func (l *raftLog) compact(index uint64) {
 	if index <= l.baseIndex || index > l.lastIndex() {
 		return
 	}
-	rest := l.entries[index-l.baseIndex:]
-	l.baseTerm = l.entries[index-l.baseIndex-1].GetTerm()
-	l.baseIndex = index
+	dropped := int(index - l.baseIndex)
+	rest := l.entries[dropped:]
+	l.baseIndex, l.baseTerm = index, l.entries[dropped-1].GetTerm()
+	if dropped < len(l.stored) {
+		l.stored = l.stored[dropped:]
+	} else {
+		l.stored = nil
+	}
 	// Copy the remaining entries, so that the old array and the compacted entries can be freed.
 	l.entries = append(make([]*raftpb.Entry, 0, len(rest)+64), rest...)
 }
@@ -185,7 +176,7 @@ func (l *raftLog) checkMembers(now membership) {
 // and bytes arguments limit the trailing entries.
 func (l *raftLog) compactionIndex(index, count uint64, bytes int64) uint64 {
 	for ; index > l.baseIndex && count > 0 && bytes > 0; count-- {
-		bytes -= int64(len(l.entries[index-l.baseIndex-1].GetData())) + entryOverhead
+		bytes -= int64(l.dataBytes(int(index-l.baseIndex-1))) + entryOverhead
 		index--
 	}
 	return index

@@ -1,14 +1,10 @@
 package raftnode
 
 import (
-	"io"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
-
-	"github.com/conch-lock/conch/raftnode/snapshot"
-	"github.com/conch-lock/conch/raftnode/wal"
 )
 
 // A snapshot is due when the log after the previous snapshot reaches one of three limits:
@@ -106,33 +102,6 @@ func (s *snapshotStore) compactLog(index uint64) {
 	count, half := s.cfg.Tuning.TrailingEntries, s.logBudget()/2
 	s.log.compact(s.snapshotSends.compactionLimit(s.log.compactionIndex(index, count, s.extraLogBytes())))
 	s.trimIndex = s.log.compactionIndex(index, uint64(half/2/entryMemoryBytes), half/2)
-}
-
-// dropCoveredEntries frees the entries read from disk that the snapshot at index base covers, except for the trailing entries. They
-// may not fit into memory beside the state. If that snapshot is corrupt, all entries stay, because an older snapshot needs them.
-func (s *snapshotStore) dropCoveredEntries(entries []wal.Entry, base uint64) []wal.Entry {
-	first := len(entries) - 1 // the first entry to keep; the log uses only its term
-	for trailing := int64(0); first > 0 && trailing < maxExtraLogBytes; first-- {
-		if entries[first].Index <= base {
-			trailing += int64(len(entries[first].Data)) + entryOverhead
-		}
-	}
-	if first <= 0 || len(s.files) == 0 || s.files[0].index != base || !s.isIntact(s.files[0]) {
-		return entries
-	}
-	clear(entries[:first])
-	return entries[first:]
-}
-
-// isIntact reads a snapshot file, and reports whether its checksums match.
-func (s *snapshotStore) isIntact(file snapshotFile) bool {
-	f, err := snapshot.Open(s.cfg.FS, file.path)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	_, err = io.Copy(io.Discard, f)
-	return err == nil
 }
 
 // trimLog drops the trailing entries that exceed the budget, as soon as no responsive follower needs them.

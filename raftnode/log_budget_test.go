@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/raftnode/wal"
 	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
@@ -115,23 +114,6 @@ func TestLogCompactionWaitsForSlowButNotPartitionedFollower(t *testing.T) {
 			c.waitForLeader().proposeValues("last")
 			c.waitAppliedEverywhere("last")
 		})
-	}
-}
-
-// TestEntriesBeforeSnapshotAreFreedOnlyIfSnapshotIsIntact checks which entries a starting replica keeps while it loads its state.
-func TestEntriesBeforeSnapshotAreFreedOnlyIfSnapshotIsIntact(t *testing.T) {
-	s := newSimCluster(t, 65, 1, Tuning{}).waitForLeader().replica.snapshots
-	const base = 30
-	data := make([]byte, maxExtraLogBytes/4)
-	for path, wantFirst := range map[string]uint64{s.files[0].path: base - 4, "missing": 1} {
-		var entries []wal.Entry
-		for i := range uint64(base + 10) {
-			entries = append(entries, wal.Entry{Index: i + 1, Data: data})
-		}
-		s.files = []snapshotFile{{index: base, path: path}}
-		if first := s.dropCoveredEntries(entries, base)[0].Index; first != wantFirst {
-			t.Errorf("with the snapshot %s, the first entry is %d, want %d", path, first, wantFirst)
-		}
 	}
 }
 

@@ -152,21 +152,18 @@ func (r *Replica) resume(found wal.Contents) error {
 	if err := r.snapshots.scanFiles(found.Base); err != nil {
 		return err
 	}
-	found.Entries = r.snapshots.dropCoveredEntries(found.Entries, found.Base)
 	used, err := r.snapshots.loadNewest(found.Entries, found.Base)
 	if err != nil {
 		return err
 	}
-	r.log.load(found.Entries, used, raftSnapshot(used.index, used.term, r.applied.members))
+	r.log.load(found.Entries, used, raftSnapshot(used.index, used.term, r.applied.members), r.cfg.Tuning.TrailingEntries)
 	r.snapshots.compactLog(used.index)
 	// The commit index on disk may be stale. A snapshot contains only committed entries, so the commit index is at least the
 	// snapshot's index.
 	commit := min(max(r.log.hardState.GetCommit(), r.applied.index), r.log.lastIndex())
 	r.log.hardState = newHardState(r.log.hardState.GetTerm(), r.log.hardState.GetVote(), commit)
-	for _, e := range r.log.entries {
-		if err := checkEntry(e); err != nil {
-			return fmt.Errorf("raftnode: log of group %v, entry %d: %w", r.cfg.Group, e.GetIndex(), err)
-		}
+	if err := r.log.checkEntries(); err != nil {
+		return fmt.Errorf("raftnode: log of group %v, %w", r.cfg.Group, err)
 	}
 	return nil
 }

@@ -267,7 +267,7 @@ func (s *snapshotStore) add(f snapshotFile) error {
 		return err
 	}
 	oldest := kept[len(kept)-1]
-	if err := s.log.disk.Release(oldest.index); err != nil {
+	if err := s.log.release(oldest.index); err != nil {
 		return fmt.Errorf("remove old log segments: %w", err)
 	}
 	return nil
@@ -325,7 +325,7 @@ func (s *snapshotStore) scanFiles(base uint64) error {
 }
 
 // loadNewest restores the newest intact snapshot from which the log continues.
-func (s *snapshotStore) loadNewest(entries []wal.Entry, base uint64) (snapshotFile, error) {
+func (s *snapshotStore) loadNewest(entries []wal.StoredEntry, base uint64) (snapshotFile, error) {
 	failures := []error{errors.New("the oldest Raft log entries were compacted, and no usable snapshot contains them")}
 	for i, f := range s.files {
 		if f.index < base && (len(entries) == 0 || entries[0].Index > f.index+1) {

@@ -25,8 +25,8 @@ func (r *Replica) Turn(now time.Duration, in Inputs) (Outputs, error) {
 	return Outputs{}, r.fatalErr
 }
 
-func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
-	var out Outputs
+func (r *Replica) turn(now time.Duration, in Inputs) (out Outputs, err error) {
+	defer r.log.recoverReadFailure(&err)
 	if !r.started {
 		r.start(now)
 	}

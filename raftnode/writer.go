@@ -250,6 +250,9 @@ func (d *diskLog) Mark(index, term uint64) error { return d.wait().Mark(index, t
 // Release waits for the write in progress, and then removes the segments up to index.
 func (d *diskLog) Release(index uint64) error { return d.wait().Release(index) }
 
+// Read reads entries that were on disk at the start. It need not wait for the write in progress.
+func (d *diskLog) Read(stored []wal.StoredEntry) ([]wal.Entry, error) { return d.wal.Read(stored) }
+
 // finish writes the pending data and seals the log, so that the next start can detect corruption of the last frame.
 func (d *diskLog) finish() error {
 	if log := d.wait(); log.Full() || (!d.unsealed && !d.syncNeeded && len(d.next.state) == 0) {

@@ -103,8 +103,12 @@ func TestFollowerReplacesUnsyncedEntriesWithThoseOfNewLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	entries, err := opened.log.Read(opened.contents.Entries)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var found []string
-	for _, e := range opened.contents.Entries {
+	for _, e := range entries {
 		found = append(found, string(e.Data))
 	}
 	if want := []string{"a", "b"}; !slices.Equal(found, want) {

@@ -89,18 +89,25 @@ func logIdentity() uint64 {
 	return h.Sum64()
 }
 
-// readLog opens a copy of a node's log.
-func readLog(fs *memdisk.Disk) (wal.Contents, error) {
+// logContents is the contents of a log with the data of its entries.
+type logContents struct {
+	wal.Contents
+	Entries []wal.Entry
+}
+
+// readLog reads a copy of a node's log.
+func readLog(fs *memdisk.Disk) (logContents, error) {
 	copied := fs.Clone()
 	l, c, err := wal.Open(copied, logDir, wal.Options{SegmentBytes: wal.MinSegment, Identity: logIdentity()})
 	if err != nil {
-		return c, err
+		return logContents{}, err
 	}
-	return c, l.Close()
+	entries, err := l.Read(c.Entries)
+	return logContents{c, entries}, errors.Join(err, l.Close())
 }
 
 // checkNoSilentLoss returns an error if a log that opened successfully after corruption has lost data.
-func checkNoSilentLoss(before, after wal.Contents) error {
+func checkNoSilentLoss(before, after logContents) error {
 	switch {
 	case string(before.State) != string(after.State):
 		return errors.New("damage changed the hard state, without an error")
@@ -115,7 +122,7 @@ func checkNoSilentLoss(before, after wal.Contents) error {
 }
 
 // uncompactedEntries returns the entries that no snapshot replaces.
-func uncompactedEntries(c wal.Contents) []wal.Entry {
+func uncompactedEntries(c logContents) []wal.Entry {
 	i := 0
 	for i < len(c.Entries) && c.Entries[i].Index <= c.Base {
 		i++

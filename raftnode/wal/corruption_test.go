@@ -51,7 +51,7 @@ func newDamageLog(t *testing.T, segment, total int64, seal bool) *damageLog {
 func (d *damageLog) openWithFile(t *testing.T, path string, data []byte) ([]Entry, error) {
 	t.Helper()
 	requireNoError(t, d.m.WriteFile(path, data))
-	l, c, err := Open(d.m, testDir, d.o)
+	l, c, err := openAndRead(d.m, testDir, d.o)
 	if err == nil {
 		requireNoError(t, l.Close())
 	} else {
@@ -116,7 +116,7 @@ func TestNoBitFlipLosesEntriesSilently(t *testing.T) {
 					flip := func() { requireNoError(t, d.m.FlipBit(path, int64(bit/8), uint(bit%8))) }
 					flip()
 					flips++
-					l, c, err := Open(d.m, testDir, d.o)
+					l, c, err := openAndRead(d.m, testDir, d.o)
 					if err != nil {
 						if corrupt := (*CorruptError)(nil); !errors.As(err, &corrupt) {
 							t.Fatalf("with bit %d of %s flipped, Open = %v, want a CorruptError", bit, path, err)
@@ -214,7 +214,7 @@ func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
 		damaged := bytes.Clone(data)
 		clear(damaged[at:])
 		requireNoError(t, d.m.WriteFile(d.last, damaged))
-		l, c, err := Open(d.m, testDir, d.o)
+		l, c, err := openAndRead(d.m, testDir, d.o)
 		whole := 0
 		for whole < len(d.ends) && bytes.Equal(damaged[:d.ends[whole]], data[:d.ends[whole]]) {
 			whole++
@@ -255,7 +255,7 @@ func TestZeroedTailIsTreatedAsTornWrite(t *testing.T) {
 }
 
 // checkStillAppends appends to an open log, reopens the log, and checks that no entry is missing.
-func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Contents) {
+func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c loadedContents) {
 	t.Helper()
 	last := c.Base
 	if n := len(c.Entries); n > 0 {

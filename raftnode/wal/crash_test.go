@@ -47,7 +47,7 @@ func (m model) withBatch(b Batch) model {
 
 // matches reports whether c agrees with the model. All entries after the mark must be present, and entries before the mark
 // must not differ.
-func (m model) matches(c Contents) bool {
+func (m model) matches(c loadedContents) bool {
 	if !bytes.Equal(m.state, c.State) || (m.state == nil) != (c.State == nil) || m.base != (Mark{c.Base, c.BaseTerm}) {
 		return false
 	}
@@ -101,7 +101,7 @@ func (d *crashDriver) runRandomOp() {
 		d.m.Ops()
 		requireNoError(d.t, d.l.Close())
 		d.possibleStates = []model{cur}
-		l, c, err := Open(d.m, testDir, d.o)
+		l, c, err := openAndRead(d.m, testDir, d.o)
 		requireNoError(d.t, err)
 		d.l = l
 		if !cur.matches(c) {
@@ -200,7 +200,7 @@ func TestAcknowledgedBatchesSurviveCrashAtAnyDiskOperation(t *testing.T) {
 }
 
 // recoverAndCompare opens the log on a crashed disk, and compares the contents with the possible states.
-func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) Contents {
+func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) loadedContents {
 	o := d.o
 	o.Background = nil
 	if rng.IntN(3) == 0 { // the recovery crashes too
@@ -217,7 +217,7 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 		c.SetHook(nil)
 		c.Crash(memdisk.KeepSome(rng))
 	}
-	_, found, err := Open(c, testDir, o)
+	_, found, err := openAndRead(c, testDir, o)
 	if err != nil {
 		d.t.Fatalf("Open failed after a crash before %+v: %v", op, err)
 	}
@@ -229,7 +229,7 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 	}
 	// The contents that Open returned must survive another crash, and the log must accept appends.
 	c.Crash(memdisk.DropUnsynced())
-	l, again, err := Open(c, testDir, o)
+	l, again, err := openAndRead(c, testDir, o)
 	requireNoError(d.t, err)
 	if !equalEntries(again.Entries, found.Entries) {
 		d.t.Fatalf("crash before %+v: a second crash left the entries %s, want %s as Open returned them",

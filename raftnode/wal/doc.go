@@ -50,4 +50,6 @@
 //     part of them can look like a frame later.
 //  5. Bytes that may not be durable are written again and synced before Open returns: after a failed sync in an earlier process,
 //     the page cache may hold bytes that never reached the disk.
+//
+// Open holds one frame in memory at a time. It returns the entries without their data, which [Log.Read] reads on demand.
 package wal

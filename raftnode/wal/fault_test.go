@@ -264,7 +264,7 @@ func FuzzOpen(f *testing.F) {
 		m := memdisk.New()
 		requireNoError(t, m.MkdirAll(testDir))
 		requireNoError(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
-		l, c, err := Open(m, testDir, smallSegments)
+		l, c, err := openAndRead(m, testDir, smallSegments)
 		if isValid && err != nil {
 			t.Fatalf("Open rejected a valid seed: %v", err)
 		}
@@ -293,7 +293,7 @@ func FuzzFrames(f *testing.F) {
 		l.linkFrame(frame, len(payload))
 		requireNoError(t, l.write(frame, false))
 		requireNoError(t, l.Close())
-		l, c, err := Open(m, testDir, smallSegments)
+		l, c, err := openAndRead(m, testDir, smallSegments)
 		if bytes.Equal(payload, valid.encode(nil, false)) {
 			if err != nil {
 				t.Fatalf("Open rejected the valid seed: %v", err)

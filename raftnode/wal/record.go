@@ -136,7 +136,7 @@ func (b *Batch) size() int {
 	return n
 }
 
-// decodeBatch decodes a batch. It copies everything from p.
+// decodeBatch decodes a batch. The data of its entries refers to p.
 func decodeBatch(p []byte) (b Batch, reset bool, err error) {
 	bad := errors.New("a batch of log entries has invalid values although its checksum is correct")
 	if len(p) < batchHeaderBytes || p[0] != kindBatch || p[1] > flagState|flagMark|flagReset {
@@ -151,7 +151,6 @@ func decodeBatch(p []byte) (b Batch, reset bool, err error) {
 		count > len(rest)/entryHeaderBytes {
 		return Batch{}, false, bad
 	}
-	rest = append([]byte(nil), rest...) // the entries refer to this copy
 	if flags&flagState != 0 {
 		b.State = append([]byte{}, rest[:stateLen]...)
 	}

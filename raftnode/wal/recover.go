@@ -5,18 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"path/filepath"
-
-	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // recovery reads a log from disk.
 type recovery struct {
 	*Log
-	entries   []Entry
+	entries   []StoredEntry
 	tornBytes int64
-	buf       []byte // the segment being read
 }
 
 // segmentInfo is the path and the decoded header of a segment file.
@@ -71,7 +67,7 @@ func (r *recovery) readSegmentHeader(number uint64) (segmentInfo, error) {
 		return o, fmt.Errorf("wal: cannot get the size of %s: %w", o.path, err)
 	}
 	p := make([]byte, min(size, (maxSegmentHeaderFrameBytes+frameAlign-1)/frameAlign*frameAlign))
-	if err := readFull(file, p, o.path); err != nil {
+	if err := readFull(file, p, 0, o.path); err != nil {
 		return o, err
 	}
 	bad := &CorruptError{File: o.path, Reason: "checksum mismatch in the segment header"}
@@ -119,13 +115,7 @@ func (r *recovery) readSegment(all []segmentInfo, i int) error {
 			file.Close()
 		}
 	}()
-	if int64(cap(r.buf)) < o.head.size {
-		r.buf = make([]byte, o.head.size)
-	}
-	data := r.buf[:o.head.size]
-	if err := readFull(file, data, o.path); err != nil {
-		return err
-	}
+	in := &segmentReader{file: file, path: o.path, end: o.head.size}
 
 	// 1. Check the segment header against the previous segments.
 	r.segments = append(r.segments, segment{number: o.head.number, size: o.head.size})
@@ -148,7 +138,7 @@ func (r *recovery) readSegment(all []segmentInfo, i int) error {
 			return &CorruptError{File: all[i+1].path, Reason: "the segment header records an invalid end for the previous segment"}
 		}
 	}
-	bad, err := r.readFrames(o, data[:end], last)
+	bad, err := r.readFrames(o, in, end, last)
 	if err != nil {
 		return err
 	}
@@ -157,21 +147,25 @@ func (r *recovery) readSegment(all []segmentInfo, i int) error {
 	switch {
 	case last:
 		r.file = file
-		return r.repairTail(o, data, bad)
+		return r.repairTail(o, in, bad)
 	case bad != nil:
 		return &CorruptError{File: o.path, Offset: r.writeOffset, Reason: bad.reason}
 	case r.prevHeaderCRC != all[i+1].head.previousCRC:
 		return &CorruptError{File: o.path, Offset: r.writeOffset, Reason: "the next segment expects a different last frame"}
 	case i == len(all)-2:
-		return r.repairEndFrame(file, data, all[i+1].head.number)
+		return r.repairEndFrame(in, all[i+1].head.number)
 	}
 	return nil
 }
 
-// readFrames replays the frames from writeOffset on, until data ends or a frame is invalid.
-func (r *recovery) readFrames(o segmentInfo, data []byte, last bool) (*frameFault, error) {
-	for r.writeOffset < int64(len(data)) {
-		h, payload, bad := r.readFrame(data[r.writeOffset:])
+// readFrames replays the frames from writeOffset on, until the offset end or an invalid frame.
+func (r *recovery) readFrames(o segmentInfo, in *segmentReader, end int64, last bool) (*frameFault, error) {
+	for r.writeOffset < end {
+		p, err := in.frameBytes(r.writeOffset, end, r.salt)
+		if err != nil {
+			return nil, err
+		}
+		h, payload, bad := r.readFrame(p)
 		if bad != nil {
 			return bad, nil
 		}
@@ -219,7 +213,7 @@ func (r *recovery) readFrame(p []byte) (h frameHeader, payload []byte, bad *fram
 	return h, p[headerBytes : headerBytes+h.length], nil
 }
 
-// replay applies the payload of a frame.
+// replay applies the payload of the frame at writeOffset.
 func (r *recovery) replay(payload []byte) error {
 	if len(payload) == 0 || payload[0] == kindPadding {
 		return nil
@@ -254,21 +248,42 @@ func (r *recovery) replay(payload []byte) error {
 		if n := len(r.entries); n > 0 {
 			r.entries = r.entries[:max(first, r.entries[0].Index)-r.entries[0].Index]
 		}
-		r.entries = append(r.entries, b.Entries...)
 		active := &r.segments[len(r.segments)-1]
+		r.recordEntries(&b, active.number)
 		active.maxIndex = max(active.maxIndex, b.Entries[len(b.Entries)-1].Index)
 	}
 	r.apply(&b, reset)
 	return nil
 }
 
+// recordEntries remembers where the entries of the batch at writeOffset are stored.
+func (r *recovery) recordEntries(b *Batch, segment uint64) {
+	offset := r.writeOffset + int64(headerBytes+batchHeaderBytes+len(b.State))
+	for _, e := range b.Entries {
+		stored := StoredEntry{
+			Index: e.Index, Term: e.Term, Type: e.Type,
+			segment: segment, offset: offset + entryHeaderBytes, size: uint32(len(e.Data)), crc: crc32.Checksum(e.Data, castagnoli),
+		}
+		r.entries, offset = append(r.entries, stored), stored.end()
+	}
+}
+
 // repairTail decides whether the end of the last segment is corruption or a torn
 // write. It overwrites a torn write with zeros.
-func (r *recovery) repairTail(o segmentInfo, data []byte, bad *frameFault) error {
+func (r *recovery) repairTail(o segmentInfo, in *segmentReader, bad *frameFault) error {
 	if bad == nil {
 		bad = &frameFault{reason: "the segment is full but has no end frame", definitelyCorrupt: true}
 	}
-	rest := bytes.TrimRight(data[r.writeOffset:], "\x00")
+	used, err := in.usedEnd(r.writeOffset)
+	if err != nil {
+		return err
+	}
+	tail, err := in.read(r.durableOffset, min(used+headerBytes, in.end)) // a frame header may end with zeros
+	if err != nil {
+		return err
+	}
+	data := tail[r.writeOffset-r.durableOffset:]
+	rest := data[:used-r.writeOffset]
 	if len(rest) > 0 {
 		if bad.definitelyCorrupt {
 			return &CorruptError{File: o.path, Offset: r.writeOffset, Reason: bad.reason}
@@ -280,11 +295,11 @@ func (r *recovery) repairTail(o segmentInfo, data []byte, bad *frameFault) error
 	}
 	if n := len(rest); n > 0 {
 		r.tornBytes = int64(n)
-		clear(data[r.writeOffset : r.writeOffset+int64(n)])
+		clear(rest)
 	}
 	// The bytes that were read may only be in the page cache, for example after a
 	// failed sync in an earlier process. So they are written again and then synced.
-	if rewrite := data[r.durableOffset : r.writeOffset+int64(len(rest))]; len(rewrite) > 0 {
+	if rewrite := tail[:used-r.durableOffset]; len(rewrite) > 0 {
 		if _, err := r.file.WriteAt(rewrite, r.durableOffset); err != nil {
 			return fmt.Errorf("wal: cannot repair the end of %s: %w", o.path, err)
 		}
@@ -297,11 +312,11 @@ func (r *recovery) repairTail(o segmentInfo, data []byte, bad *frameFault) error
 	return nil
 }
 
-// findMaxDurableOffset scans for frame headers after writeOffset. It returns the position of the header with the highest durable
-// offset, and that offset.
+// findMaxDurableOffset scans data, which starts at writeOffset, for later frame headers. It returns the position of the header with the
+// highest durable offset, and that offset.
 func (r *recovery) findMaxDurableOffset(data []byte) (at, durable int64) {
 	magic := le.AppendUint32(nil, frameMagic)
-	for off := r.writeOffset + frameAlign; off < int64(len(data)); off += frameAlign {
+	for off := int64(frameAlign); off < int64(len(data)); off += frameAlign {
 		i := bytes.Index(data[off:], magic)
 		if i < 0 {
 			break
@@ -311,36 +326,28 @@ func (r *recovery) findMaxDurableOffset(data []byte) (at, durable int64) {
 			off = off / frameAlign * frameAlign
 			continue
 		}
-		if h, ok := parseHeader(data[off:], r.salt); ok && h.durableOffset <= off && h.durableOffset > durable {
-			at, durable = off, h.durableOffset
+		if h, ok := parseHeader(data[off:], r.salt); ok && h.durableOffset <= r.writeOffset+off && h.durableOffset > durable {
+			at, durable = r.writeOffset+off, h.durableOffset
 		}
 	}
 	return at, durable
 }
 
 // repairEndFrame rewrites the end frame of the second newest segment, if a crash happened before that frame was durable.
-func (r *recovery) repairEndFrame(file disk.File, data []byte, next uint64) error {
-	h, payload, bad := r.readFrame(data[r.writeOffset:])
+func (r *recovery) repairEndFrame(in *segmentReader, next uint64) error {
+	p, err := in.frameBytes(r.writeOffset, in.end, r.salt)
+	if err != nil {
+		return err
+	}
+	h, payload, bad := r.readFrame(p)
 	if bad == nil && h.length == segmentEndBytes && payload[0] == kindSegmentEnd && le.Uint64(payload[8:]) == next {
 		return nil
 	}
-	if r.writeOffset+endFrameBytes > int64(len(data)) {
+	if r.writeOffset+endFrameBytes > in.end {
 		return nil
 	}
 	active := r.file
 	defer func() { r.file = active }()
-	r.file = file
+	r.file = in.file
 	return r.writeEndFrame(next)
-}
-
-// readFull reads all of p from the start of the file.
-func readFull(file disk.File, p []byte, path string) error {
-	n, err := file.ReadAt(p, 0)
-	if n == len(p) {
-		return nil
-	}
-	if err == nil || err == io.EOF {
-		err = io.ErrUnexpectedEOF
-	}
-	return fmt.Errorf("wal: cannot read %s: got %d of %d bytes: %w", path, n, len(p), err)
 }

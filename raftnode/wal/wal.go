@@ -67,11 +67,11 @@ type Options struct {
 
 // Contents is the data that Open recovered from the log.
 type Contents struct {
-	State          []byte  // the last hard state, or nil if none was logged
-	Base, BaseTerm uint64  // the index and term of the last snapshot marker, or zeros
-	Entries        []Entry // consecutive entries, starting at Base+1 or earlier
-	Torn           int64   // size of an incomplete write that was cut off; it was never acknowledged
-	New            bool    // there was no log, and Open created one
+	State          []byte        // the last hard state, or nil if none was logged
+	Base, BaseTerm uint64        // the index and term of the last snapshot marker, or zeros
+	Entries        []StoredEntry // consecutive entries, starting at Base+1 or earlier
+	Torn           int64         // size of an incomplete write that was cut off; it was never acknowledged
+	New            bool          // there was no log, and Open created one
 }
 
 // Stats holds the size of a log, and counters since Open.

@@ -24,15 +24,31 @@ func requireNoError(t testing.TB, err error) {
 	}
 }
 
-func openLog(t testing.TB, fs disk.FS, o Options) (*Log, Contents) {
+// loadedContents is Contents with the data of the entries.
+type loadedContents struct {
+	Contents
+	Entries []Entry
+}
+
+// openAndRead opens a log, and reads all its entries.
+func openAndRead(fs disk.FS, dir string, o Options) (*Log, loadedContents, error) {
+	l, c, err := Open(fs, dir, o)
+	if err != nil {
+		return nil, loadedContents{}, err
+	}
+	entries, err := l.Read(c.Entries)
+	return l, loadedContents{c, entries}, err
+}
+
+func openLog(t testing.TB, fs disk.FS, o Options) (*Log, loadedContents) {
 	t.Helper()
-	l, c, err := Open(fs, testDir, o)
+	l, c, err := openAndRead(fs, testDir, o)
 	requireNoError(t, err)
 	return l, c
 }
 
 // reopenLog closes the log and opens it again.
-func reopenLog(t testing.TB, fs disk.FS, l *Log, o Options) (*Log, Contents) {
+func reopenLog(t testing.TB, fs disk.FS, l *Log, o Options) (*Log, loadedContents) {
 	t.Helper()
 	requireNoError(t, l.Close())
 	return openLog(t, fs, o)
@@ -270,7 +286,7 @@ func TestOpenLogIsLockedOnRealDiskUntilItIsClosed(t *testing.T) {
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 300, 1), Sync: true}))
 	requireNoError(t, l.Seal())
 	requireNoError(t, l.Close())
-	l, c, err := Open(disk.OS{}, dir, smallSegments)
+	l, c, err := openAndRead(disk.OS{}, dir, smallSegments)
 	requireNoError(t, err)
 	wantEntries(t, c.Entries, makeEntries(1, 300, 1))
 	requireNoError(t, l.Close())
@@ -293,7 +309,7 @@ func TestSegmentWithOnlyHardStatesSurvivesCrash(t *testing.T) {
 			}
 		}
 	}
-	holds := func(what string, c Contents, want []Entry) {
+	holds := func(what string, c loadedContents, want []Entry) {
 		t.Helper()
 		if string(c.State) != string(state) {
 			t.Errorf("%s: the log's hard state is %q, want %q", what, c.State, state)
@@ -303,7 +319,7 @@ func TestSegmentWithOnlyHardStatesSurvivesCrash(t *testing.T) {
 	for _, segments := range []int{2, 3} { // The second segment holds only hard states when the third segment starts.
 		votes(segments)
 		m.Crash(memdisk.DropUnsynced())
-		var c Contents
+		var c loadedContents
 		l, c = openLog(t, m, smallSegments)
 		holds(fmt.Sprintf("after a crash in segment %d", segments), c, all)
 		if n := l.Stats().Segments; n != segments {
