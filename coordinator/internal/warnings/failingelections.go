@@ -63,14 +63,17 @@ func forFailingElection(e failedterms.Election, count int) Warning {
 	return Warning{Kind: "election", Name: e.Name, Host: e.Host, Since: e.Since, Text: text}
 }
 
-// forLeaderlessElection returns the warning for an election without a leader. Unless the last leader has said why it resigned, the
-// viewer composes the text.
+// forLeaderlessElection returns the warning for an election without a leader. If the election has no candidates, and the last
+// leader has not said why it resigned, the viewer composes the text.
 func forLeaderlessElection(e LeaderlessElection) Warning {
 	w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
 	switch {
 	case e.Failure == failedterms.UnhealthyCause:
 		w.Text = "election " + e.Name + " has no leader: its last leader failed its health check"
-	case e.Failure != "" && e.Waiting == 0:
+	case e.Waiting > 0:
+		w.Text = "election " + quoteIfNeeded(e.Name) +
+			" has no leader: a candidate takes over when the last leader has stopped and any lock delay has ended"
+	case e.Failure != "":
 		w.Text = fmt.Sprintf("election %s has no leader and no candidates: its last leader failed (%s); "+
 			"start a candidate, or if the election is retired, run %s",
 			quoteIfNeeded(e.Name), quoteIfUnprintable(e.Failure), shellcmd.Format("conch elections rm %s", e.Name))
