@@ -66,11 +66,11 @@ func TestLaggingFollowerCatchesUpFromStoredEntries(t *testing.T) {
 
 func TestStoredEntriesAreDroppedWithTheirSegments(t *testing.T) {
 	tuning := smallTuning()
-	tuning.SnapshotEntries = 2000
-	c, leader, behind := newRestartedLeader(t, tuning, numberedValues("v", 1000))
+	tuning.SnapshotEntries = 400 // so few that all entries fit into the budget for trailing entries
+	c, leader, behind := newRestartedLeader(t, tuning, numberedValues(strings.Repeat("v", 200), 300))
 	for _, prefix := range []string{"a", "b"} { // After two snapshots, the old segments are removed.
 		index := leader.replica.Status().Snapshot
-		leader.proposeValues(numberedValues(prefix, 2000)...)
+		leader.proposeValues(numberedValues(prefix, 400)...)
 		c.runUntil("a snapshot", 10*time.Second, func() bool { return leader.replica.Status().Snapshot > index })
 	}
 	behind.startReplica()
