@@ -41,7 +41,7 @@ func openSessions(ctx context.Context, endpoints []string, recipe, count int, tt
 	}
 	var opts []sdk.SessionOption
 	if ttl > 0 {
-		opts = append(opts, sdk.WithTTL(ttl))
+		opts = append(opts, sdk.WithTTL(ttl), sdk.WithSessionLockDelay(0)) // The other systems have no lock delay.
 	}
 	err := system.Parallel(ctx, len(h.connections), maxConcurrency, func(ctx context.Context, i int) (err error) {
 		cfg := sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dialAndCount}
