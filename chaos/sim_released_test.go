@@ -27,7 +27,8 @@ func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 		t.Errorf("the simulation does not report at least 1,000 entries with the same outcome:\n%s", out)
 	}
 
-	const file, was = "chaos/released/code/690a838/coordinator/machine/apply.go", "was not granted before its wait ended"
+	const was = "was not granted before its wait ended"
+	file := "chaos/released/code/" + released.Newest().Commit + "/coordinator/machine/grants.go"
 	text := source.Added[file]
 	source.Added[file] = strings.ReplaceAll(text, was, "was not granted in time")
 	if source.Added[file] == text {
