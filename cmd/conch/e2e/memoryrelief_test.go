@@ -126,7 +126,7 @@ func TestRollingUpgradeAndRollbackWhileHistoryIsCompactedEarly(t *testing.T) {
 	old := released.Newest().NeedProgram(t)
 	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
-		n.Binary, n.Env = old, []string{"GOMEMLIMIT=128MiB"}
+		n.Binary, n.Env = old, []string{"GOMEMLIMIT=128MiB", fmt.Sprint("CONCH_MAX_LEVEL=", released.Newest().Level)}
 	}
 	startAll(t, c)
 	client := dialCluster(t, c)
