@@ -35,6 +35,14 @@ func (d *Deadlines[K, T]) First() (first T, ok bool) {
 	return d.heap[0].item, true
 }
 
+// anyBefore reports whether an item with a key below limit matches. It searches the subtree at index i.
+func (d *Deadlines[K, T]) anyBefore(i int, limit K, matches func(T) bool) bool {
+	if i >= len(d.heap) || !d.less(d.heap[i].key, limit) {
+		return false
+	}
+	return matches(d.heap[i].item) || d.anyBefore(2*i+1, limit, matches) || d.anyBefore(2*i+2, limit, matches)
+}
+
 // Push adds an item to the heap.
 func (d *Deadlines[K, T]) Push(x T) {
 	d.heap = append(d.heap, heapEntry[K, T]{})

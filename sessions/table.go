@@ -135,6 +135,11 @@ func (t *Table) NextToExpire() *Session {
 	return s
 }
 
+// AnyExpiresBefore reports whether a session that expires before limit matches. It visits no other sessions.
+func (t *Table) AnyExpiresBefore(limit Time, matches func(*Session) bool) bool {
+	return t.deadlines.anyBefore(0, expiryKey{at: limit}, matches)
+}
+
 // End removes a session and reports whether it existed.
 func (t *Table) End(id ID) bool {
 	s := t.byID[id]

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/slowlink"
+	"github.com/conch-lock/conch/sessions"
 )
 
 // Between distant nodes, a large command takes seconds to commit, and all keep-alives behind it in the log wait as long. Three rules
@@ -48,8 +49,18 @@ func (c *Cell) readyCommands(now time.Duration) (commands []byte, isLarge bool) 
 	return queue[:size], true
 }
 
-// lateSessionExpiresDuringTransfer examines only the next session to expire. It is late if less than half of its TTL is left.
+// The client libraries add their lock delay to a session's TTL, and their holders stop that much earlier. The cell cannot tell such a
+// session from others, so it assumes that a TTL above the default includes a lock delay.
+const (
+	defaultTTL       = 10 * time.Second
+	defaultLockDelay = 5500 * time.Millisecond
+)
+
+// lateSessionExpiresDuringTransfer judges each session as its holder does. It is late if less than half of its TTL is left.
 func (c *Cell) lateSessionExpiresDuringTransfer(bytes int) bool {
-	s := c.machine.Sessions().NextToExpire()
-	return s != nil && s.Deadline < c.machine.Now()+min(micros(slowlink.MaxTransferTime(bytes)), s.TTL/2)
+	now, transfer := c.machine.Now(), micros(slowlink.MaxTransferTime(bytes))
+	return c.machine.Sessions().AnyExpiresBefore(now+transfer+micros(defaultLockDelay), func(s *sessions.Session) bool {
+		delay := min(max(s.TTL, micros(defaultTTL))-micros(defaultTTL), micros(defaultLockDelay))
+		return s.Deadline < now+delay+min(transfer, (s.TTL-delay)/2)
+	})
 }

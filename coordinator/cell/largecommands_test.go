@@ -95,6 +95,22 @@ func TestLargeCommandWaitsBrieflyForKeepAlivesOfLateSession(t *testing.T) {
 	expectOutcome(t, written, "ok")
 }
 
+func TestLargeCommandWaitsForLateSessionWhoseTTLIncludesLockDelay(t *testing.T) {
+	for age, want := range map[time.Duration]string{4 * time.Second: "large", 7 * time.Second: ""} {
+		c := newLargeWriteCluster(t, time.Millisecond, 0)
+		c.submitOp(1, openSession(2, 15_500))
+		for began := c.now; c.now <= began+age; {
+			if c.now < began+age-3*time.Second { // The first session is not late, but expires first.
+				c.renew()
+			}
+			c.runRound(1, minEntryInterval)
+		}
+		c.cells[1].timer.roundTrip = 150 * time.Millisecond
+		c.writeLargeValue()
+		c.expectProposals(t, want)
+	}
+}
+
 func TestWaitingLargeCommandSurvivesLeaderChange(t *testing.T) {
 	c := newLargeWriteCluster(t, 150*time.Millisecond, 7*time.Second)
 	written := c.writeLargeValue()

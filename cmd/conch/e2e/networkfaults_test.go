@@ -202,11 +202,11 @@ func (c *distantCluster) writeAsHolder(p *driverProcess) {
 }
 
 // uploadSlowlyToLeader makes an upload take 7 s, as it can on the worst link after an early packet loss. The value then arrives just when
-// its writer gives the node up. Only the clients with a stream write, because their keep-alives wait behind the value.
+// its writer gives the node up. Only the libraries write, because their keep-alives wait behind the value.
 func (c *distantCluster) uploadSlowlyToLeader() {
 	c.network.SetLink(c.clientSite, 0, wan.Link{Latency: worstLink.Latency, BitsPerSecond: 1.75e6})
 	for _, p := range c.holders {
-		if p.client == "go" || p.client == "java" {
+		if p.client != lockCommandClient {
 			c.writeAsHolder(p)
 		}
 	}
