@@ -14,7 +14,7 @@ import (
 )
 
 // TestSimulationMatchesReleasedStateMachines checks that the released state machines match the current state machine in whole runs, and
-// that a reworded reply is detected.
+// that a changed reply is detected.
 func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 	tier.Require(t, tier.Release, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t, released.All)
@@ -27,15 +27,15 @@ func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
 		t.Errorf("the simulation does not report at least 1,000 entries with the same outcome:\n%s", out)
 	}
 
-	const was = "was not granted before its wait ended"
+	const was = "Code: WaitTimedOut"
 	file := "chaos/released/code/" + released.Newest().Commit + "/coordinator/machine/grants.go"
 	text := source.Added[file]
-	source.Added[file] = strings.ReplaceAll(text, was, "was not granted in time")
+	source.Added[file] = strings.ReplaceAll(text, was, "Code: ClaimExpired")
 	if source.Added[file] == text {
-		t.Fatalf("the text to reword, %q, is not in %s", was, file)
+		t.Fatalf("the text to change, %q, is not in %s", was, file)
 	}
 	if out, err := simulate(t, source); err == nil || !strings.Contains(out, string(sim.AsReleased)) {
-		t.Errorf("with a reworded reply the simulation returned the error %v, want an error and the violation %q in its output:\n%s",
+		t.Errorf("with a changed reply the simulation returned the error %v, want an error and the violation %q in its output:\n%s",
 			err, sim.AsReleased, out)
 	}
 }
