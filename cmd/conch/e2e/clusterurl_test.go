@@ -93,10 +93,15 @@ func lockWith(t *testing.T, d clientDriver, prefix, endpoints []string, env ...s
 		must(t, err)
 		return response
 	}
-	response := ask(map[string]any{"do": "lock", "name": t.Name() + "/" + d.client})
-	if response != "granted" {
-		response += ": " + ask(map[string]any{"do": "rejection"})
-	}
+	// On a busy machine, a new process may need longer for its first TLS handshake than a call waits for a silent cluster.
+	var response string
+	waitFor(t, "a node to respond to the "+d.client+" client", func() bool {
+		response = ask(map[string]any{"do": "lock", "name": t.Name() + "/" + d.client})
+		if response != "granted" {
+			response += ": " + ask(map[string]any{"do": "rejection"})
+		}
+		return !strings.Contains(response, ": no response")
+	})
 	must(t, p.in.(io.Closer).Close())
 	return response
 }
