@@ -12,17 +12,7 @@ import (
 )
 
 // correctedDefaults lists the flags whose default in the newest release gave a wrong result. The flags still accept the same values.
-var correctedDefaults = []string{
-	// A single save deleted older backups. Only --every has that default.
-	"conch snapshot save --keep int, default \"48\"",
-	// An expired token stopped all jobs.
-	"conch auth credential create --lifetime duration, default \"2160h0m0s\"",
-	// Its variable CONCH_URL holds a secret.
-	"conch auth issuer add --url string, default \"\", alone \"\", variable []",
-	// A Consul session without a TTL silently ended after a day.
-	"conch dev --consul-require-ttl bool, default \"false\"",
-	"conch serve --consul-require-ttl bool, default \"false\"",
-}
+var correctedDefaults []string
 
 // TestCommandsAreCompatibleWithNewestRelease checks that every command and documented flag of the newest release still exists, with the
 // same shorthand, type, default and environment variable. The manual shows no hidden flag, so a flag that the release hides may go.

@@ -77,9 +77,6 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 	if reflect.TypeOf(then) != reflect.TypeOf(now) {
 		return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 	}
-	if strings.HasSuffix(at, ".roles") {
-		now = withoutAddedRoles(then, now)
-	}
 	switch then := then.(type) {
 	case map[string]any:
 		now := now.(map[string]any)
@@ -112,25 +109,6 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 		}
 	}
 	return out
-}
-
-// addedRoles are the built-in roles that the newest release lacks.
-var addedRoles = []any{"monitor", "on-call"}
-
-// withoutAddedRoles returns a list or a count of roles as the release would report it.
-func withoutAddedRoles(then, now any) any {
-	switch now := now.(type) {
-	case []any:
-		return slices.DeleteFunc(slices.Clone(now), func(role any) bool {
-			fields, _ := role.(map[string]any)
-			return fields["built_in"] == true && slices.Contains(addedRoles, fields["name"])
-		})
-	case float64:
-		if now == then.(float64)+float64(len(addedRoles)) {
-			return then
-		}
-	}
-	return now
 }
 
 // sqlRoutine matches the signature of a routine in the script of conch fence sql.
