@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/argcheck"
 )
 
 // requestBuilder builds the request of a session's command. seq is the command's sequence number, and the client has received
@@ -19,7 +20,7 @@ func (s *Session) enqueueCleanupLocked(op string, cl *claim, build requestBuilde
 // bypasses the limit on pending requests, and CloseSession waits for its response. If finish is not nil, it handles the response
 // with mu held.
 func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, finish func(*api.Response, error)) *call {
-	ca := &call{op: op, name: truncateName(cl.heldNamesLocked()[0]), policy: idempotent, owner: s, build: build, isCleanup: true}
+	ca := &call{op: op, name: argcheck.TruncateName(cl.heldNamesLocked()[0]), policy: idempotent, owner: s, build: build, isCleanup: true}
 	if s.pendingCleanups == nil {
 		s.pendingCleanups = map[*call]*claim{}
 	}
@@ -59,7 +60,7 @@ func (s *Session) runCommand(
 	ctx context.Context, op, name string, check func() error, build requestBuilder, handle func(*api.Response, error),
 ) (*api.Response, error) {
 	c := s.table
-	ca := &call{op: op, name: truncateName(name), policy: idempotent, owner: s, build: build, req: build(1, 0)}
+	ca := &call{op: op, name: argcheck.TruncateName(name), policy: idempotent, owner: s, build: build, req: build(1, 0)}
 	if err := c.calls.admit(ctx, ca); err != nil {
 		return nil, err
 	}

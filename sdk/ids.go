@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/conch-lock/conch/internal/bounds"
 )
 
 // SessionID identifies a session. The cluster assigns it and never reuses it.
@@ -44,31 +42,3 @@ type Token uint64
 
 // String returns the token in decimal.
 func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
-
-// checkLockName returns an error if name is not a valid lock name.
-func checkLockName(op, name string) error { return checkNameOf("a lock", op, name) }
-
-// checkElectionName returns an error if name is not a valid election name.
-func checkElectionName(op, name string) error { return checkNameOf("an election", op, name) }
-
-func checkNameOf(what, op, name string) error {
-	if err := bounds.CheckName(name); err != nil {
-		return invalidArgument(op, truncateName(name), "the name of %s must be %v", what, err)
-	}
-	return nil
-}
-
-// truncateName shortens a long name for use in error messages.
-func truncateName(name string) string {
-	if len(name) > 64 {
-		return name[:64] + "…"
-	}
-	return name
-}
-
-func checkReason(op, reason string) error {
-	if !bounds.Text(reason, bounds.Reason) {
-		return invalidArgument(op, "", "the reason must be at most %d bytes of UTF-8, got %d", bounds.Reason, len(reason))
-	}
-	return nil
-}

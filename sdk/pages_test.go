@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/conch-lock/conch/sdk/internal/paging"
 	"github.com/conch-lock/conch/testkit/bubble"
 )
 
@@ -78,7 +79,7 @@ func TestNextPageIsPrefetched(t *testing.T) {
 			}
 			return asked, asked < 5 || asked > 5, nil
 		}
-		for page, err := range prefetchPages(t.Context(), ask) {
+		for page, err := range paging.Prefetch(t.Context(), ask) {
 			synctest.Wait()
 			if err != nil || asked != min(page+1, 5) {
 				t.Errorf("at page %d, got %d page requests and the error %v, want %d requests and no error",
@@ -86,7 +87,7 @@ func TestNextPageIsPrefetched(t *testing.T) {
 			}
 		}
 		asked = 0
-		for page := range prefetchPages(t.Context(), ask) {
+		for page := range paging.Prefetch(t.Context(), ask) {
 			if page == 2 {
 				break
 			}
@@ -96,12 +97,12 @@ func TestNextPageIsPrefetched(t *testing.T) {
 		}
 		asked = 5
 		var last error
-		for _, last = range prefetchPages(t.Context(), func(ctx context.Context, before int) (int, bool, error) {
+		for _, last = range paging.Prefetch(t.Context(), func(ctx context.Context, before int) (int, bool, error) {
 			return ask(ctx, max(before, 5))
 		}) {
 		}
 		if last != broken {
-			t.Errorf("the last error that prefetchPages yielded is %v, want %q", last, broken)
+			t.Errorf("the last error that paging.Prefetch yielded is %v, want %q", last, broken)
 		}
 	})
 }

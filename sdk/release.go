@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
 // BackgroundRelease makes [Lock.Unlock] and [Leadership.Resign] return as soon as the release is queued. It also
@@ -88,7 +89,7 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 	return &waitError{
 		op:         op,
 		name:       g.Name(),
-		contextErr: causeOf(ctx),
+		contextErr: convert.Cause(ctx),
 		reason:     c.conns.disconnectReason(),
 		note:       "the request continues in the background",
 	}

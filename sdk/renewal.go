@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
 const (
@@ -74,7 +75,7 @@ func (l *conn) reauthenticate() (left time.Duration, expiresSoon bool, err error
 			Cell: l.cfg.Cell, Credential: text,
 		}},
 	}, connScoped)
-	return durationFromMillis(resp.GetAuthenticate().GetExpiresInMs()), resp.GetAuthenticate().GetExpiresSoon(), err
+	return convert.Duration(resp.GetAuthenticate().GetExpiresInMs()), resp.GetAuthenticate().GetExpiresSoon(), err
 }
 
 // warnOfExpiry tells the application once that its credential expires soon.

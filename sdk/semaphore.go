@@ -4,6 +4,8 @@ import (
 	"container/list"
 	"context"
 	"sync"
+
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
 // semaphore limits both the number and the total size of the requests that are waiting for their first response. Further
@@ -54,7 +56,7 @@ func (g *semaphore) acquire(ctx context.Context, bytes int) error {
 		g.waiters.Remove(element)
 		g.admitWaiters() // The removed waiter may have blocked a smaller request.
 	}
-	return causeOf(ctx)
+	return convert.Cause(ctx)
 }
 
 // release frees the slot and the bytes of one request.

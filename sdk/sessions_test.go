@@ -1,12 +1,15 @@
 package sdk
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/testkit/cost"
 )
 
@@ -181,4 +184,39 @@ func TestBackgroundReleaseSharesFrameWithNextLockRequest(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestConcurrentNewSessionCallsShareOneRoundTrip(t *testing.T) {
+	const n, roundTrip = 200, 100 * time.Millisecond
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.withLock(func() { f.nodes["n1:1"].responseDelay = roundTrip })
+		begin := time.Now()
+		var opening sync.WaitGroup
+		for range n {
+			opening.Go(func() {
+				_, err := c.NewSession(t.Context(), WithTTL(time.Minute))
+				wantError(t, "NewSession", err, nil)
+			})
+		}
+		opening.Wait()
+		wantEqual(t, "the time to open all sessions", time.Since(begin), roundTrip)
+		f.withLock(func() { wantEqual(t, "the number of sessions in the cell", f.sessionCount(), n) })
+	})
+}
+
+func TestFailedNewSessionLeavesNoSessionOpen(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		full := &api.Error{Code: api.Code_LIMIT_REACHED, Message: "too many sessions", Definite: true}
+		f.setHook("n1:1", faultOnNth(1, fault{refuse: full}, isOpen))
+		_, err := c.NewSession(t.Context())
+		wantError(t, "NewSession with a rejected request", err, ErrLimitReached)
+		f.setHook("n1:1", faultOnNth(1, fault{delay: 2 * time.Second}, isOpen))
+		_, err = c.NewSession(timeoutContext(t, time.Second))
+		wantError(t, "NewSession with a late response", err, context.DeadlineExceeded)
+		time.Sleep(5 * time.Second)
+		f.withLock(func() {
+			wantEqual(t, "the number of sessions that the cell opened", len(f.nonces), 1)
+			wantEqual(t, "the number of sessions that remain", f.sessionCount(), 0)
+		})
+	})
 }

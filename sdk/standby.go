@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/failover"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -121,7 +122,7 @@ func (l *conn) refresh(ctx context.Context) bool {
 		return false
 	}
 	l.Credential, l.authenticatedAt = token, l.cfg.Now()
-	l.CredentialTTL, l.CredentialExpiresSoon = durationFromMillis(renewed.GetExpiresInMs()), renewed.GetExpiresSoon()
+	l.CredentialTTL, l.CredentialExpiresSoon = convert.Duration(renewed.GetExpiresInMs()), renewed.GetExpiresSoon()
 	return true
 }
 

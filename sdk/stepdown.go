@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
 // pendingResignation belongs to a leadership that has ended in the client, but that the cell still counts as the leader. A
@@ -104,6 +105,6 @@ func (r *pendingResignation) wait(ctx context.Context, op, name string) error {
 	case <-r.done:
 		return nil
 	case <-ctx.Done():
-		return &waitError{op: op, name: name, contextErr: causeOf(ctx), note: "the resignation continues in the background"}
+		return &waitError{op: op, name: name, contextErr: convert.Cause(ctx), note: "the resignation continues in the background"}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
 // StoppingHolder is a holder or leader that has lost its grant without releasing it. Its fencing token is invalid, but it keeps its
@@ -20,7 +21,7 @@ type StoppingHolder struct {
 	Mode     Mode              `json:"mode"`
 	Permits  int               `json:"permits"`
 	// RemainingMillis is the time until the place is freed without a confirmation. DeadlineMillis is the part of that time that
-	// [Intervention.Force] would skip; the rest is the lock delay.
+	// a forced break would skip; the rest is the lock delay.
 	RemainingMillis int64 `json:"remaining_ms"`
 	DeadlineMillis  int64 `json:"deadline_ms"`
 	// LastHeardMillis is the time since the holder's last keep-alive before the loss.
@@ -45,7 +46,7 @@ func stoppingHolderOf(s *api.StoppingHolder) *StoppingHolder {
 		Name:            s.GetName(),
 		Session:         SessionID(s.GetSession()),
 		Token:           Token(s.GetToken()),
-		Labels:          nonNilLabels(s.GetLabels()),
+		Labels:          convert.Labels(s.GetLabels()),
 		Identity:        s.GetIdentity(),
 		Mode:            modeOf(s.GetMode()),
 		Permits:         int(s.GetPermits()),

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/argcheck"
 )
 
 // Txn is a transaction. It runs Then if all comparisons succeed, and Else otherwise, atomically in one revision.
@@ -179,7 +180,7 @@ func (s *Session) Txn(ctx context.Context, t Txn) (TxnResult, error) { return s.
 // txn implements Txn. op and name appear in errors.
 func (s *Session) txn(ctx context.Context, op, name string, t Txn) (TxnResult, error) {
 	req := s.table.buildTxnRequest(t)
-	resp, err := s.runCommand(ctx, op, truncateName(name), s.checkLocked, func(seq, acked uint64) *api.Request {
+	resp, err := s.runCommand(ctx, op, argcheck.TruncateName(name), s.checkLocked, func(seq, acked uint64) *api.Request {
 		req.Cell, req.Session, req.Sequence, req.Acked = s.table.cfg.Cell, uint64(s.id), seq, acked
 		return &api.Request{Op: &api.Request_Txn{Txn: req}}
 	}, nil)

@@ -18,6 +18,7 @@ var direction = []struct {
 	reason string
 }{
 	{"internal/bounds", nil, "every package may import it"},
+	{"internal/errcode", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/secretfile", nil, "every package may import it"},
 	{"internal/clusterurl", nil, "every package may import it"},
@@ -99,6 +100,7 @@ var direction = []struct {
 	{"testkit/wan", []string{"testkit/testenv"}, "it is a network for tests, and knows nothing of its traffic"},
 	{"testkit/faultproxy", []string{"testkit/latency"}, "it is a network for tests, and knows nothing of its traffic"},
 	{"testkit/poll", nil, "every test may import it"},
+	{"testkit/listing", nil, "every test may import it"},
 	{"testkit/bubble", nil, "every test may import it"},
 	{"testkit/memnet", nil, "it is a network for tests, and knows nothing of its traffic"},
 	{"testkit/testnet", []string{"testkit/bubble", "testkit/memnet", "testkit/tier"},
@@ -120,10 +122,12 @@ var direction = []struct {
 	{"api", nil, "the wire contract depends on nothing"},
 	{"clients/schema", []string{"api"}, "it translates the wire contract for the clients in other languages"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
-	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/issuerprobe", "internal/jobrecord",
-		"internal/pagetimer", "internal/shardworker", "internal/termreason", "internal/wire", "internal/accesstoken", "internal/password"},
-		"whoever imports the client must not get a server with it"},
-	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "testkit/inproc",
+	{"sdk/admin", []string{"api", "sdk", "sdk/internal/...", "internal/health", "internal/pagetimer",
+		"internal/accesstoken", "internal/password"}, "it sends an operator's requests through a client"},
+	{"sdk/...", []string{"api", "sdk", "sdk/internal/...", "sdk/once", "internal/failover", "internal/issuerprobe",
+		"internal/jobrecord", "internal/shardworker", "internal/termreason", "internal/wire", "internal/accesstoken"},
+		"whoever imports the client must get neither a server nor the operator's calls with it"},
+	{"conchtest", []string{"api", "sdk", "sdk/admin", "coordinator", "raftnode", "testkit/inproc",
 		"testkit/memdisk", "testkit/poll"}, "it runs the server for the tests of others, who need no more of it"},
 	{"testkit/cluster/...", []string{"sdk/...", "testkit/cluster/...", "testkit/testcache"},
 		"it drives real processes as a user would"},
@@ -349,7 +353,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 }
 
 var importableByAll = []string{
-	"internal/bounds", "internal/clusterurl", "internal/memorybudget", "internal/ordered", "internal/secretfile",
+	"internal/bounds", "internal/clusterurl", "internal/errcode", "internal/memorybudget", "internal/ordered", "internal/secretfile",
 	"internal/shellcmd", "internal/slowlink",
 	"internal/textfile",
 }

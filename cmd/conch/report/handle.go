@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/admin"
 )
 
 // Acquired prints the handle and the fencing token of a detached lock. names lists all locks that the handle holds.
@@ -22,7 +23,7 @@ func (p *Printer) Acquired(h sdk.Handle, names []string, ttl time.Duration) erro
 }
 
 // Renewed prints how long a detached lock stays held after a renewal.
-func (p *Printer) Renewed(h sdk.Handle, r sdk.HandleRenewal) error {
+func (p *Printer) Renewed(h sdk.Handle, r admin.HandleRenewal) error {
 	fields := map[string]any{"name": h.Name(), "token": h.Token(), "ttl_ms": r.TTL.Milliseconds()}
 	left := ExactDuration(r.TTL)
 	if r.Remaining > 0 {

@@ -1,4 +1,4 @@
-package sdk
+package admin
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk"
 )
 
 func TestHistoryIsWholeOrSaysThatItIsNot(t *testing.T) {
@@ -44,7 +45,7 @@ func TestHistoryIsWholeOrSaysThatItIsNot(t *testing.T) {
 		}
 		h, err := readHistory(t.Context(), "lock history", "x", x.limit, fetch)
 		if x.want < 0 {
-			if !errors.Is(err, ErrNotEnabled) {
+			if !errors.Is(err, sdk.ErrNotEnabled) {
 				t.Errorf("%s: got %d tenures and the error %v, want ErrNotEnabled", x.name, len(h.tenures), err)
 			}
 			continue

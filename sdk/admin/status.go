@@ -1,74 +1,11 @@
-package sdk
+package admin
 
 import (
 	"context"
-	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/sdk/internal/convert"
 )
-
-// Locks returns all results of [Client.LockPages] in one slice.
-func (c *Client) Locks(ctx context.Context, prefix string) ([]LockInfo, error) {
-	return collectPages(c.LockPages(ctx, prefix))
-}
-
-// ShowLock returns a lock with its holders and waiters. It returns ErrLockNotFound if the lock has neither.
-func (c *Client) ShowLock(ctx context.Context, name string) (LockInfo, error) {
-	if err := checkLockName("show lock", name); err != nil {
-		return LockInfo{}, err
-	}
-	resp, err := c.calls.do(ctx, "show lock", name, &api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{
-		Cell: c.cfg.Cell, Name: name,
-	}}}, idempotent)
-	if err != nil {
-		return LockInfo{}, err
-	}
-	info := lockInfoOf(resp.GetShowLock().GetLock(), time.Now())
-	info.UsualHoldMillis = int64(resp.GetShowLock().GetUsualHoldMs())
-	return info, nil
-}
-
-// CheckToken reports whether a fencing token belongs to a current holder of a lock. The read is linearizable, but
-// the result may be out of date when it arrives. It is safer to let the protected resource compare tokens itself.
-func (c *Client) CheckToken(ctx context.Context, name string, token Token) (TokenCheck, error) {
-	if err := checkLockName("check token", name); err != nil {
-		return TokenCheck{}, err
-	}
-	resp, err := c.calls.do(ctx, "check token", name, &api.Request{Op: &api.Request_CheckToken{CheckToken: &api.CheckTokenRequest{
-		Cell: c.cfg.Cell, Name: name, Token: uint64(token),
-	}}}, idempotent)
-	if err != nil {
-		return TokenCheck{}, err
-	}
-	r := resp.GetCheckToken()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	// The cell accepts every token of a cached lock's token block, so the client checks the tenure itself.
-	block, held := c.sessions.findTokenBlockLocked(name, token)
-	return TokenCheck{
-		Current:      r.GetCurrent() && (block == nil || held),
-		CurrentToken: Token(r.GetCurrentToken()),
-		Revision:     r.GetRevision(),
-	}, nil
-}
-
-// Sessions returns all results of [Client.SessionPages] in one slice.
-func (c *Client) Sessions(ctx context.Context) ([]SessionInfo, error) {
-	return collectPages(c.SessionPages(ctx))
-}
-
-// ShowSession returns one session. It returns ErrSessionNotFound if the session has ended or never existed.
-func (c *Client) ShowSession(ctx context.Context, id SessionID) (SessionInfo, error) {
-	resp, err := c.calls.do(ctx, "show session", id.String(), &api.Request{
-		Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{
-			Cell: c.cfg.Cell, Session: uint64(id),
-		}},
-	}, idempotent)
-	if err != nil {
-		return SessionInfo{}, err
-	}
-	return sessionInfoOf(resp.GetShowSession().GetSession()), nil
-}
 
 // Status returns the state of the cluster and its nodes, as seen by one node.
 func (c *Client) Status(ctx context.Context) (Status, error) { return c.status(ctx, false) }
@@ -78,7 +15,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) { return c.status(c
 func (c *Client) Inspect(ctx context.Context) (Status, error) { return c.status(ctx, true) }
 
 func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) {
-	resp, err := c.calls.do(ctx, "status", "", &api.Request{
+	resp, err := c.conn.Do(ctx, "status", "", &api.Request{
 		Op: &api.Request_Status{Status: &api.StatusRequest{Cell: c.cfg.Cell, Look: withWarnings}},
 	}, idempotent)
 	if err != nil {
@@ -144,7 +81,7 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 			DiskFreeBytes:      n.GetDiskFreeBytes(),
 			Doors:              n.GetDoors(),
 			Drained:            n.GetDrained(),
-			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())),
+			CertificateExpires: convert.OptionalTime(int64(n.GetCertificateExpiresUnixMs())),
 			PlainText:          plainTextOf(n.GetPlainText()),
 			Zone:               n.GetZone(),
 			LeaderZone:         n.GetLeaderZone(),
@@ -174,8 +111,8 @@ func warningOf(l *api.Look) Look {
 		What:        l.GetWhat(),
 		Name:        l.GetName(),
 		Host:        l.GetHost(),
-		Since:       optionalTime(l.GetSinceUnixMs()),
-		Ends:        optionalTime(l.GetEndsUnixMs()),
+		Since:       convert.OptionalTime(l.GetSinceUnixMs()),
+		Ends:        convert.OptionalTime(l.GetEndsUnixMs()),
 		UsualMillis: l.GetUsualMs(),
 		Waiting:     l.GetWaiting(),
 		Next:        l.GetNext(),
@@ -185,15 +122,9 @@ func warningOf(l *api.Look) Look {
 	}
 }
 
-// Configure applies the non-zero fields of s, and returns the settings now in effect.
-func (c *Client) Configure(ctx context.Context, s Settings) (Settings, error) {
-	result, err := c.ChangeSettings(ctx, SettingsChange{Settings: s})
-	return result.Settings, err
-}
-
 // Hash compares the state hashes of all nodes at the same log index.
 func (c *Client) Hash(ctx context.Context) (Hashes, error) {
-	resp, err := c.calls.do(ctx, "hash", "", &api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{Cell: c.cfg.Cell}}}, idempotent)
+	resp, err := c.conn.Do(ctx, "hash", "", &api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{Cell: c.cfg.Cell}}}, idempotent)
 	if err != nil {
 		return Hashes{}, err
 	}
@@ -209,7 +140,7 @@ func (c *Client) Hash(ctx context.Context) (Hashes, error) {
 // TransferLeader transfers the Raft leadership to the named node, and returns the name of the resulting leader. It
 // returns ErrNotFound if there is no such node.
 func (c *Client) TransferLeader(ctx context.Context, node string) (string, error) {
-	resp, err := c.calls.do(ctx, "transfer leader", node, &api.Request{
+	resp, err := c.conn.Do(ctx, "transfer leader", node, &api.Request{
 		Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{
 			Cell: c.cfg.Cell, Node: node,
 		}},
