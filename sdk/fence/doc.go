@@ -30,6 +30,6 @@
 // writing again. All tokens for one resource must come from one lock or election. Tokens from different clusters or
 // cells are not comparable.
 //
-// [Guard] keeps the tokens in memory, so it suits resources that do not outlive the process. [SQL] and [MySQL] keep
+// [Guard] keeps the tokens in memory, so it suits resources that do not outlive the process. [SQL], [Postgres] and [MySQL] keep
 // them in a table next to the data.
 package fence

@@ -6,11 +6,31 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/conch-lock/conch/sdk"
 )
 
+// Postgres is like [SQL], and also works with the tables that conch_fence_protect protects. The zero value is ready to use.
+type Postgres struct{ SQL }
+
+// Check is like [SQL.Check], and also adds the token to the setting conch.token, from which protected tables read it. The setting
+// ends with the transaction, so it is safe on a pooled connection. To write under several locks, call Check for each lock.
+func (p Postgres) Check(ctx context.Context, tx *sql.Tx, resource string, token sdk.Token) error {
+	if err := p.SQL.Check(ctx, tx, resource, token); err != nil {
+		return err
+	}
+	if _, err := tx.ExecContext(ctx, postgresAddTokenSQL, strconv.FormatUint(uint64(token), 10)); err != nil {
+		return fmt.Errorf("fence: %q: cannot set conch.token: %w", resource, err)
+	}
+	return nil
+}
+
 const (
+	// The setting is a list with commas, which gets each token once.
+	postgresAddTokenSQL = `SELECT set_config('conch.token', array_to_string(
+	array_append(array_remove(string_to_array(current_setting('conch.token', true), ','), $1::text), $1::text), ','), true)`
+
 	// One statement commits by itself, so a pause of the caller cannot leave the row locked. The timeout ends with the
 	// statement, which makes it safe behind a connection pooler.
 	postgresRaiseSQL = `INSERT INTO conch_fence (resource, token)

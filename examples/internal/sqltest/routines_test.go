@@ -76,6 +76,24 @@ var routineTraps = map[string]string{
 		a: INSERT INTO audit VALUES (1) => ZC001
 		a: SET conch.token = '5,'; INSERT INTO orders VALUES (1) => ZC004
 		a: SET conch.token = '5,9223372036854775808'; INSERT INTO orders VALUES (1) => ZC004`,
+	"fence.Postgres passes the token of each lock to the tables, until the transaction ends": `
+		a: CREATE TABLE audit (id int); CALL conch_fence_protect('audit', 's')
+		a: CALL conch_fence_advance('s', 8)
+		a: BEGIN
+		a: postgres.check r 5
+		a: postgres.check s 8
+		a: postgres.check s 8
+		a: DO $$ BEGIN ASSERT current_setting('conch.token') = '5,8'; END $$
+		a: INSERT INTO orders VALUES (1); INSERT INTO audit VALUES (1)
+		a: COMMIT
+		a: INSERT INTO orders VALUES (1) => ZC003
+		a: START TRANSACTION
+		a: postgres.check r 5
+		a: INSERT INTO orders VALUES (1)
+		a: COMMIT
+		b: CALL conch_fence_advance('r', 6)
+		a: START TRANSACTION
+		a: postgres.check r 5 => is stale`,
 	"shards": `
 		a: CALL conch_fence_protect('orders', 'orders/*')
 		a: CALL conch_fence_advance('orders/0', 10)

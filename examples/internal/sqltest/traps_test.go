@@ -120,6 +120,8 @@ func (c *scriptConn) runStatement(ctx context.Context, statement string, advance
 		_, err = c.db.ExecContext(ctx, "CALL conch_fence_advance($1, $2)", words[1], int64(token))
 	case words[0] == "check":
 		return fence.SQL{}.Check(ctx, c.tx, words[1], sdk.Token(token))
+	case words[0] == "postgres.check":
+		return fence.Postgres{}.Check(ctx, c.tx, words[1], sdk.Token(token))
 	case c.tx != nil:
 		_, err = c.tx.ExecContext(ctx, statement)
 	default:
