@@ -23,6 +23,7 @@
 //	failure                            the program  method
 //	its session expires                stops        Cluster.Expire
 //	an operator breaks its lock        stops        Cluster.Break
+//	an operator ends its leadership    stops        Cluster.Break
 //	it is disconnected beyond its TTL  stops        Cluster.Disconnect
 //	it is disconnected briefly         continues    Cluster.Disconnect
 //	the Raft leader fails              continues    Cluster.LoseLeader

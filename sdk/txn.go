@@ -61,8 +61,8 @@ func SessionIs(key string, is Is, id SessionID) Compare {
 	return compareNumber(api.Compare_SESSION, key, is, uint64(id))
 }
 
-// LockHeld succeeds if token belongs to a current holder of the lock. Use it to fence writes to the key-value
-// store.
+// LockHeld succeeds if token belongs to a current holder of the lock, or to the leader of the election with that name. Use it to
+// fence writes to the key-value store.
 func LockHeld(lock string, token Token) Compare {
 	return compareNumber(api.Compare_HELD_LOCK, lock, Equal, uint64(token))
 }

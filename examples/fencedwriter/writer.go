@@ -51,7 +51,7 @@ func (w *writer) run(ctx context.Context) error {
 			w.logf("was rejected: %v", err)
 		case ctx.Err() != nil:
 			return err
-		case errors.Is(err, sdk.ErrSessionExpired), errors.Is(err, sdk.ErrSessionEnded), errors.Is(err, sdk.ErrBroken):
+		case errors.Is(err, sdk.ErrLost):
 			w.logf("detected that it lost the lock, and wrote nothing")
 		default:
 			return err
