@@ -15,6 +15,22 @@ import (
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
+// A client finds a working node and keeps its sessions as follows:
+//
+//  1. It tries the endpoints, and each address of a name, in order. If an attempt is slow, the next address is tried in
+//     parallel. Only a single endpoint, which may be a load balancer, gets several attempts at a time.
+//  2. It uses the first node that responds, and later moves to the Raft leader. Once a session has lasted for a few
+//     seconds, it also keeps an idle standby connection to another node, so that a failover needs no handshake.
+//  3. It sends three keep-alives per TTL for each session, which also prove that the node has a quorum. It probes the
+//     node if a session or a watch lacks a recent proof, or if a request stalls or is rejected as unavailable.
+//  4. If the probe or a keep-alive is overdue, it looks for a node that has a quorum, beginning with the standby. It
+//     treats a hung, a partitioned and an overloaded node alike, and stays if its node recovers first. A session that
+//     is running out of time accepts a new connection without proof of a quorum.
+//  5. If the connection breaks, it uses the standby, or else returns to step 1. It also does so if the node has lost a
+//     request, or is still silent after a failed search and [Config.SilenceTimeout].
+//  6. On the new connection, it attaches its sessions, resends the requests that are safe to repeat, and resumes its
+//     watches. A session keeps its locks if a keep-alive is acknowledged before [Session.Deadline].
+
 const (
 	// The client switches to a new leader after leaderMoveDelay, and at most once per minMoveInterval. It avoids an endpoint
 	// that did not respond for failedMoveCooldown. These delays keep the client from flapping between nodes during an election.

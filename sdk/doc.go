@@ -14,6 +14,21 @@
 //	}
 //
 // [ConfigFromEnv] reads the endpoints, the TLS files and the access token from the same environment variables as the conch command.
+// One [Client] serves all goroutines. Package sdk/admin has the calls for operators, and package conchtest runs a cluster in a test.
+//
+// # A leader service
+//
+// A service that must work in one replica at a time takes these steps. The program examples/outbox shows all of them.
+//
+//  1. Set [Config.ConnectOnFirstUse] and call [Dial], so that the service also starts while the cluster is down.
+//  2. Call [Client.Lead] in every replica. It runs a function while the replica leads, and campaigns again after a loss.
+//     [Client.IsLeader] tells the rest of the program, and [Client.Observe] tells other programs who leads.
+//  3. Send the function's fencing token with every write; see package sdk/fence and [LockHeld].
+//  4. Return when the function's context is done. Its cause matches [ErrLost] if the leadership was lost.
+//  5. On SIGTERM, cancel the context of Lead, wait for Lead to return, and call [Client.Close]. The next replica then takes over
+//     at once. Close itself waits only a second for a function, and the next holder then waits for the TTL and the lock delay.
+//
+// [Client.Do] runs a function under a lock in the same way, but only once.
 //
 // # Terms
 //
@@ -53,37 +68,24 @@
 // resource must reject a token that is lower than the highest it has seen. A new holder sends its token before it
 // reads, and with every write. Package sdk/fence implements this rule for Go code and SQL databases.
 //
-// # Acquiring locks
+// # Sessions, locks and elections
 //
-//  1. [Dial] a [Client] with the endpoints of any nodes. It uses one connection for all sessions, locks and
-//     watches, and any number of goroutines can share it.
-//  2. Open a session with [Client.NewSession]. The client keeps it alive until it is closed or lost.
-//  3. Acquire a lock with [Session.Lock] or [Session.TryLock], and send [Lock.Token] to the resource before the first
-//     read, and with every write. Stop working if [Lock.Done] is closed. Call [Lock.Unlock] once the work has stopped,
-//     also after a loss.
+// To acquire and release a lock in separate places:
 //
-// [Client.Do] performs steps 2 and 3 around a function. [Or] acquires the first free lock of several, [KeepFor]
-// caches a lock in the client, and [Lock.Proclaim] leaves a value for the next holder.
+//  1. Open a session with [Client.NewSession]. The client keeps it alive until it is closed or lost.
+//  2. Acquire a lock with [Session.Lock] or [Session.TryLock], and send [Lock.Token] to the resource before the first
+//     read, and with every write. Stop working if [Lock.Done] is closed.
+//  3. Call [Lock.Unlock] once the work has stopped, also after a loss.
 //
-// These combinations are rejected with [ErrInvalid]:
+// An election is an exclusive lock that clients can observe, and whose leader has a value. [Session.Campaign] returns a [Leadership],
+// which has the same guarantees as a [Lock].
+//
+// These combinations of lock options are rejected with [ErrInvalid]:
 //
 //   - [Shared] with [Permits]
 //   - [And] with [Or]
 //   - [AtLeast] or [Lock.Proclaim] with Shared or Permits
 //   - [KeepFor] with And, Or, Permits, AtLeast or [AtMost]
-//
-// # Leader election
-//
-// An election is an exclusive lock that clients can observe. Its leader has a fencing token, and a value that every
-// client can read.
-//
-//   - [Session.Campaign] blocks until the caller is elected. The resulting [Leadership] has the same guarantees as
-//     a [Lock]. The leader can change its value, resign, or transfer the leadership to a chosen candidate.
-//     [Leadership.Predecessor] reports how the previous leader ended, and its last value.
-//   - [Client.Lead] runs a singleton worker: it campaigns, runs a function while it is the leader, and campaigns
-//     again.
-//   - [Client.Observe] and [Client.ObservePrefix] yield every leader in order, without gaps or duplicates. They
-//     verify this with the term numbers.
 //
 // # Contexts
 //
@@ -99,32 +101,11 @@
 //
 // # Failover
 //
-// A client finds a working node and keeps its sessions as follows:
-//
-//  1. It tries the endpoints, and each address of a name, in order. If an attempt is slow, the next address is tried in
-//     parallel. Only a single endpoint, which may be a load balancer, gets several attempts at a time.
-//  2. It uses the first node that responds, and later moves to the Raft leader. Once a session has lasted for a few
-//     seconds, it also keeps an idle standby connection to another node, so that a failover needs no handshake.
-//  3. It sends three keep-alives per TTL for each session, which also prove that the node has a quorum. It probes the
-//     node if a session or a watch lacks a recent proof, or if a request stalls or is rejected as unavailable.
-//  4. If the probe or a keep-alive is overdue, it looks for a node that has a quorum, beginning with the standby. It
-//     treats a hung, a partitioned and an overloaded node alike, and stays if its node recovers first. A session that
-//     is running out of time accepts a new connection without proof of a quorum.
-//  5. If the connection breaks, it uses the standby, or else returns to step 1. It also does so if the node has lost a
-//     request, or is still silent after a failed search and [Config.SilenceTimeout].
-//  6. On the new connection, it attaches its sessions, resends the requests that are safe to repeat, and resumes its
-//     watches. A session keeps its locks if a keep-alive is acknowledged before [Session.Deadline].
-//
-// # Closing
-//
-// [Client.Close] cancels running [Client.Do] and [Client.Lead] functions, and waits for at most a second. If a
-// function is still running after that, its lock stays held for the TTL and the lock delay. To hand over immediately,
-// cancel the context and wait for Do or Lead to return before you call Close.
+// If a node fails or loses its quorum, the client moves to another node. It attaches its sessions there, resends the requests that are
+// safe to repeat, and resumes its watches. A session keeps its locks if a keep-alive is acknowledged before [Session.Deadline].
 //
 // # Errors
 //
-// A rejected request returns an [*Error]. If the lock is held, the error includes the holder, its token and the
-// time at which it acquired the lock. Use errors.Is to test for [ErrHeld], [ErrWaitTimedOut], [ErrSessionExpired]
-// and the other sentinel errors. [ErrUnknownOutcome] means that the connection broke during a request that is not
-// safe to retry, so the request may or may not have taken effect.
+// Test errors with errors.Is. The error values are grouped by what the caller does next, and most programs need only [ErrLost] and
+// [ErrHeld]. A rejected request returns an [*Error], which names the holder if the lock is held.
 package sdk

@@ -155,6 +155,7 @@ var direction = []struct {
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
 	{"examples/internal/sqltest", []string{"examples/...", "sdk/...", "testkit/...", "chaos/released"},
 		"it has only tests, which also compare with the releases"},
+	{"examples/outbox", []string{"sdk", "conchtest", "testkit/docexamples"}, "the guide shows it as a whole program"},
 	{"examples/...", []string{"examples/...", "sdk/...", "testkit/cluster/...", "testkit/testenv",
 		"testkit/testcache", "testkit/tier", "testkit/docexamples", "testkit/poll",
 		"testkit/javaclient", "testkit/postgres", "testkit/programs"},

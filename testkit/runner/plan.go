@@ -105,6 +105,7 @@ func smokeSteps() []step {
 		compute("platforms", "build-platforms"),
 		goTest("compat", "chaos/compat", []string{"etcd"}, "-run=MutexAndLockServiceExcludeEachOther"),
 		goTest("examples", "examples", []string{"internal/sqltest"}, "-run=ReleasedFenceSchema|FenceFlagRunsCommand|S3Setup"),
+		goTest("go-guide", "examples", []string{"outbox"}),
 		goTest("web-ui", "coordinator/webui/browser", []string{"./..."}, "-run=LockCanBeFoundAndBroken|ScriptInjection"),
 		goTest("deploy", "packaging", []string{"deploytest"}, "-run=Chart"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),

@@ -67,11 +67,9 @@ func writeLeader(t *testing.T, dir, name, text string) string {
 	return path
 }
 
-// prepareGoLeader builds the guide's first program with the leader in place of the lock.
+// prepareGoLeader builds the guide's leader service.
 func prepareGoLeader(t *testing.T, dir, _ string) []string {
-	first, _, _ := strings.Cut(exampleWith(t, "docs/go-client.md", "package main"), "err = client.Do(")
-	source := strings.Replace(first, `"log"`, `"log"; "os"; "os/signal"; "syscall"; "time"`, 1) +
-		"if err := func() error {\n" + exampleWith(t, "docs/go-client.md", "SIGTERM") + "}(); err != nil { log.Fatal(err) }\n}\n"
+	source := exampleWith(t, "docs/go-client.md", "SIGTERM")
 	testcache.Disable()
 	program := filepath.Join(dir, "leader")
 	runInstaller(t, repository, "go", "build", "-o", program, writeLeader(t, dir, "main.go", source))
