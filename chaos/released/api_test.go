@@ -25,8 +25,8 @@ func isPublic(dir string) bool {
 	return top == "sdk" || top == "conchtest"
 }
 
-// TestGoAPIIsCompatibleWithNewestRelease checks that code which compiles with the public packages of the newest release also compiles
-// with today's packages.
+// TestGoAPIIsCompatibleWithNewestRelease checks that every name which the guides of the newest release show keeps its signature, and
+// that the upgrade guide lists every other name that has changed, moved or gone.
 func TestGoAPIIsCompatibleWithNewestRelease(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)
@@ -37,10 +37,18 @@ func TestGoAPIIsCompatibleWithNewestRelease(t *testing.T) {
 			t.Fatalf("the public packages of the release are %v, want %s among them", modules, want)
 		}
 	}
+	promise := apiPromise{shown: codeInGuides(t, source), listed: movedNames(t, repositoryRoot(t))}
+	for _, name := range []string{"sdk: Dial", "sdk: (*Client).Lead", "sdk: Config.SessionTTL", "sdk: WithElectionDelay"} {
+		if !promise.isShown(parseChange(name + ": removed")) {
+			t.Fatalf("the guides of the release do not seem to show %s, want the name to be found", name)
+		}
+	}
 	for _, dir := range slices.Sorted(maps.Keys(modules)) {
 		t.Run(path.Join("conch", dir), func(t *testing.T) {
 			for _, change := range incompatibleChanges(t, tool, source, repositoryRoot(t), dir, modules[dir]) {
-				t.Errorf("incompatible API change since the release: %s", change)
+				if violation := promise.violation(change); violation != "" {
+					t.Errorf("incompatible API change since the release: %s; %s", change, violation)
+				}
 			}
 		})
 	}

@@ -10,7 +10,7 @@
 //
 // This package's own tests check that the public contracts have only additions:
 //
-//	api_test.go       the exported API of sdk, its subpackages and conchtest
+//	api_test.go       the exported API of sdk, its subpackages and conchtest; apipromise_test.go says what may change
 //	wire_test.go      api/conch.proto and frontend/etcd/queue/queue.proto
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and documented flags of conch
