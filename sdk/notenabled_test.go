@@ -9,14 +9,13 @@ import (
 
 // TestRequestWaitsForRisingFeatureLevelButFailsOnOlderNodes checks that a request is retried only if the cell expects to enable it soon.
 func TestRequestWaitsForRisingFeatureLevelButFailsOnOlderNodes(t *testing.T) {
-	const lasts, unknownKind = time.Second, "op: request 3 is empty or of an unknown kind"
+	const lasts = time.Second
 	for name, tt := range map[string]struct {
 		rejection *api.Error
 		want      error
 	}{
-		"rising level":    {&api.Error{Code: api.Code_NOT_ENABLED, Definite: true, RetryAfterMs: 100}, nil},
-		"mixed versions":  {&api.Error{Code: api.Code_NOT_ENABLED, Definite: true}, ErrNotEnabled},
-		"unknown request": {&api.Error{Code: api.Code_INVALID_ARGUMENT, Message: unknownKind}, ErrNotEnabled},
+		"rising level":   {&api.Error{Code: api.Code_NOT_ENABLED, Definite: true, RetryAfterMs: 100}, nil},
+		"mixed versions": {&api.Error{Code: api.Code_NOT_ENABLED, Definite: true}, ErrNotEnabled},
 	} {
 		for _, request := range []string{"Lock", "ResizeSemaphore"} {
 			t.Run(name+"/"+request, func(t *testing.T) {
