@@ -226,6 +226,9 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	add("for its administrator", &api.Request{
 		Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_ADMINISTER_CELL, Name: "billing"}},
 	})
+	add("deletion", &api.Request{
+		Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_DELETE_CELL, Name: "billing"}},
+	})
 	add("", &api.Request{Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{}}})
 	add("", &api.Request{Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{}}})
 	add("", &api.Request{Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}})
