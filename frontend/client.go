@@ -3,8 +3,11 @@ package frontend
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
@@ -24,12 +27,26 @@ func (c Client) Detached() Client {
 	return c
 }
 
-// OpenSession opens a session with a new nonce, and returns its ID.
+// OpenSession opens a session with a new nonce, and returns its ID. If ctx is cancelled before the response, no session stays open.
 func (c Client) OpenSession(ctx context.Context, q *api.OpenSessionRequest) (uint64, *api.Error) {
 	q.Nonce = make([]byte, 16)
 	_, _ = rand.Read(q.Nonce) // never fails
 	s, e := DoIdempotent[*api.OpenSessionResponse](ctx, c, q)
+	if e != nil && !e.GetDefinite() && errors.Is(ctx.Err(), context.Canceled) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), RetryTimeout)
+		defer cancel()
+		if session := c.FindSession(ctx, q); session != 0 {
+			_ = c.CloseSession(ctx, session)
+		}
+	}
 	return s.GetSession(), e
+}
+
+// FindSession repeats a request whose response has not arrived, and returns the ID of the request's only session, or 0 after an
+// error. The caller must close the session, which the repetition may have opened.
+func (c Client) FindSession(ctx context.Context, q *api.OpenSessionRequest) uint64 {
+	s, _ := DoIdempotent[*api.OpenSessionResponse](ctx, c, proto.CloneOf(q)) // The cell may still be reading the original.
+	return s.GetSession()
 }
 
 // CloseSession closes a session, even if ctx has ended. After an error the session expires by its TTL.

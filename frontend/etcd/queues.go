@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -58,15 +57,36 @@ const (
 	defaultLeaseTTL = 60
 	// enqueueTimeout limits the write that adds a caller to a queue.
 	enqueueTimeout = 10 * time.Second
-	// dequeueTimeout limits the write that removes a disconnected caller from a queue.
+	// dequeueTimeout limits the write that removes the entry of a failed call from a queue.
 	dequeueTimeout = 10 * time.Second
 )
 
 // acquire blocks until the lease is first in a queue. It returns the lease's entry, and a revision at which the entry was first.
 //
-// If the client cancels, the entry is deleted, unless the lease already held the lock. If the node shuts down, the entry is kept,
-// because the client retries on another node.
+// A caller without a lease gets a new lease, which is revoked if the call fails.
 func (q *queueServer) acquire(ctx context.Context, name []byte, lease int64, value []byte, keepValue bool) (*queueEntry, uint64, error) {
+	if lease != 0 {
+		return q.acquireWithLease(ctx, name, lease, value, keepValue)
+	}
+	client := q.client(ctx)
+	session, e := client.OpenSession(ctx, &api.OpenSessionRequest{TtlMs: defaultLeaseTTL*millisPerSecond + leaseSlackMillis, Lease: true})
+	if e != nil {
+		return nil, 0, q.errorForCaller(ctx, e)
+	}
+	p, revision, err := q.acquireWithLease(ctx, name, int64(session), value, keepValue)
+	if err != nil {
+		_ = client.CloseSession(ctx, session)
+	}
+	return p, revision, err
+}
+
+// acquireWithLease implements acquire for an existing lease.
+//
+// If the client cancels or the wait fails, the entry is deleted, unless the lease already held the lock. If the node shuts down, the
+// entry is kept, because the client retries on another node.
+func (q *queueServer) acquireWithLease(
+	ctx context.Context, name []byte, lease int64, value []byte, keepValue bool,
+) (*queueEntry, uint64, error) {
 	p, err := q.enqueue(ctx, name, lease, value, keepValue)
 	if err != nil {
 		return nil, 0, err
@@ -77,6 +97,9 @@ func (q *queueServer) acquire(ctx context.Context, name []byte, lease int64, val
 		return nil, 0, status.FromContextError(ctx.Err()).Err()
 	}
 	if err != nil {
+		if q.stopping.Err() == nil { // Without a leader, the deletion would delay the error.
+			q.lifecycle.Go(func(context.Context) { q.abandonEntry(ctx, p) })
+		}
 		return nil, 0, err
 	}
 	q.grantedWrites.slotFor(p.key).Store(p.modRevision)
@@ -88,13 +111,6 @@ func (q *queueServer) acquire(ctx context.Context, name []byte, lease int64, val
 // An existing key is written if its value differs, or if an earlier call may still be cancelled. The write keeps
 // [queueServer.abandonEntry] from deleting the key for that call.
 func (q *queueServer) enqueue(ctx context.Context, name []byte, lease int64, value []byte, keepValue bool) (*enqueuedEntry, error) {
-	if lease == 0 {
-		s, err := (&leaseServer{server: q.server}).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLeaseTTL})
-		if err != nil {
-			return nil, err
-		}
-		lease = s.GetID()
-	}
 	prefix := append(bytes.Clone(name), '/')
 	key := []byte(locks.EtcdLockKey(string(name), sessions.ID(lease)))
 	p := &enqueuedEntry{queueEntry: queueEntry{prefix: prefix, key: key, lease: lease}}
@@ -234,7 +250,7 @@ func (q *queueServer) watchEvents(
 	}
 }
 
-// abandonEntry deletes the queue entry of a caller that has disconnected, even though ctx is cancelled.
+// abandonEntry deletes the queue entry of a call that has failed, even if ctx is cancelled.
 //
 // The entry stays if it has been written again. The client has then retried with the same lease, possibly on another node, and may
 // have been told that it holds the lock.
@@ -254,7 +270,7 @@ func (q *queueServer) abandonEntry(ctx context.Context, p *enqueuedEntry) {
 	})
 	if e != nil {
 		q.local.Log().Warn().Str("error", e.GetMessage()).Bytes("key", p.key).
-			Msg("cannot remove a disconnected caller from its queue: it stays until its lease expires")
+			Msg("cannot remove a failed lock request from its queue: it stays until its lease expires")
 	}
 }
 

@@ -115,30 +115,58 @@ func (f *server) holdSession(ctx context.Context, w http.ResponseWriter, who coo
 	if endErr != nil {
 		h.writeError("lost", endErr)
 	}
-	// A client that is told of a loss may still be working, and cannot confirm its stop. So its session is not closed, and expires
-	// by its TTL. The same holds when the node shuts down.
-	mayBeWorking := h.started && !hasDisconnected
-	if h.session != 0 && !mayBeWorking && endErr.GetCode() != api.Code_UNAVAILABLE && !errors.Is(context.Cause(ctx), frontend.ErrStopping) {
-		f.closeSession(ctx, who, h, hasDisconnected)
+	h.cleanUp(ctx, frontend.Client{Local: f.local, Cell: c.openRequest.GetCell(), Who: who}, endErr, hasDisconnected)
+}
+
+// cleanUp closes the session of a connection that has ended with endErr, unless the client may still rely on the session.
+func (h *heldSession) cleanUp(ctx context.Context, client frontend.Client, endErr *api.Error, hasDisconnected bool) {
+	c := h.spec
+	isUnavailable := endErr.GetCode() == api.Code_UNAVAILABLE || errors.Is(context.Cause(ctx), frontend.ErrStopping)
+	isInterrupted := ctx.Err() != nil
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeSessionTimeout)
+	defer cancel()
+	switch {
+	case h.session == 0:
+		if isInterrupted {
+			h.session = client.FindSession(ctx, c.openRequest)
+			h.closeSession(ctx, client)
+		}
+	case h.token == 0 && c.claimRequest != nil:
+		h.withdraw(ctx, client, hasDisconnected, isUnavailable)
+	case hasDisconnected && !isUnavailable:
+		if c.releaseRequest != nil {
+			_, _ = frontend.DoIdempotent[proto.Message](ctx, client.Detached(), c.releaseRequest(h.session, h.token, h.grantedName))
+		}
+		h.closeSession(ctx, client)
+	default:
+		// A holder that is told of a loss may still be working, and cannot confirm its stop. So its session expires by its TTL. The
+		// same holds when the node shuts down.
 	}
 }
 
-// closeSession closes the session of a client that has disconnected, or whose request was rejected. If that fails, the session expires
-// by its TTL.
-func (f *server) closeSession(ctx context.Context, who coordinator.Caller, h *heldSession, hasDisconnected bool) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeSessionTimeout)
-	defer cancel()
-	cell := h.spec.openRequest.GetCell()
-	switch {
-	case hasDisconnected && h.spec.claimRequest != nil && h.token == 0:
+// withdraw removes a claim whose grant the client has not seen, and its session.
+func (h *heldSession) withdraw(ctx context.Context, client frontend.Client, hasDisconnected, isUnavailable bool) {
+	if hasDisconnected || isUnavailable {
 		// Cancel, so that the next holder is told about the previous real holder, and not about a grant that nobody used.
-		_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{
-			Cell: cell, Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence,
+		_, _ = frontend.DoIdempotent[*api.CancelClaimResponse](ctx, client.Detached(), &api.CancelClaimRequest{
+			Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence,
 		})
-	case hasDisconnected && h.spec.releaseRequest != nil:
-		_, _ = f.local.Do(ctx, who, h.spec.releaseRequest(h.session, h.token, h.grantedName))
 	}
-	_, _ = f.local.Do(ctx, who, &api.CloseSessionRequest{Cell: cell, Session: h.session})
+	if h.started && !hasDisconnected {
+		// The client knows the session, and may be working under a lock or key that a separate request has added.
+		r, _ := frontend.DoIdempotent[*api.ShowSessionResponse](ctx, client, &api.ShowSessionRequest{Session: h.session})
+		if s := r.GetSession(); s.GetLockCount()+s.GetElectionCount()+s.GetKeyCount() > 0 {
+			return
+		}
+	}
+	h.closeSession(ctx, client)
+}
+
+// closeSession closes the session, if there is one. If that fails, the session expires by its TTL.
+func (h *heldSession) closeSession(ctx context.Context, client frontend.Client) {
+	if h.session != 0 {
+		_, _ = frontend.DoIdempotent[*api.CloseSessionResponse](ctx, client.Detached(), &api.CloseSessionRequest{Session: h.session})
+	}
 }
 
 // run opens the session, sends the claim and renews the session. It returns why the claim ended, or nil if the client

@@ -114,6 +114,28 @@ func TestOtherRequestsCanUseSessionOpenedByLockStream(t *testing.T) {
 	})
 }
 
+func TestWaitThatTimesOutClosesItsSessionUnlessThatHoldsAnotherLock(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		_, node := newNode(t)
+		for _, path := range []string{"/locks/a", "/elections/a"} {
+			follow(t, "POST", node+path).expect("granted")
+			for holdsOtherLock, want := range map[bool]int{false: http.StatusNotFound, true: http.StatusOK} {
+				waiter := follow(t, "POST", node+path+"?ttlMs=600000&waitMs=1000")
+				session := waiter.expect("queued")["session"]
+				if holdsOtherLock {
+					call(t, "PUT", fmt.Sprintf("%s/locks/other%v?sequence=1&session=%[2]v", node, session), "")
+				}
+				waiter.expect("lost")
+				for waiter.lines.Scan() { // The response ends after the cleanup.
+				}
+				if status, shown := call(t, "GET", fmt.Sprint(node, "/sessions/", session), ""); status != want {
+					t.Errorf("after the wait for %s, the session is %d %v, want status %d", path, status, shown, want)
+				}
+			}
+		}
+	})
+}
+
 // TestLockLostEventNamesItsCause checks that the client learns why it has lost its lock, and that a stopping node lets the session expire
 // after its TTL.
 func TestLockLostEventNamesItsCause(t *testing.T) {

@@ -122,7 +122,7 @@ func (c *connection) remainingTTLMillis(ctx context.Context, session uint64, now
 // closeUnusedSessions closes, in the background, each of the sessions that no longer has a key. If closing fails, the session
 // expires by its TTL.
 func (c *connection) closeUnusedSessions(sessions []uint64) {
-	client := c.client
+	client := c.client.Detached()
 	for _, id := range sessions {
 		if id == 0 {
 			continue
