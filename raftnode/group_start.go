@@ -150,7 +150,7 @@ func (g *Group) openReplica(cfg ReplicaConfig, directories map[NodeID]uint64) (e
 }
 
 // Asked implements Receiver.
-func (h *Host) Asked(group GroupID, from NodeID, directoryID uint64, b []byte) ([]byte, error) {
+func (h *Host) Asked(group GroupID, from Asker, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil {
 		return nil, fmt.Errorf("raftnode: cannot decode a peer's request: %w", err)
@@ -158,21 +158,21 @@ func (h *Host) Asked(group GroupID, from NodeID, directoryID uint64, b []byte) (
 	a := probeResponse{Stage: stageStarting, Name: h.cfg.Identity.Name}
 	switch g := h.Group(group); {
 	case q.Process != nil:
-		a.Duplicate = h.duplicateOf(from, directoryID, *q.Process)
+		a.Duplicate = h.duplicateOf(from.Node, from.Directory, *q.Process)
 	case g == nil || g.cfg.Incarnation != 0:
 	case q.Invite != nil:
-		a = h.handleInvite(g, q.Invite)
+		a = h.handleInvite(g, from, q.Invite)
 	case g.replicaOpen.Load():
-		a = g.membershipResponse(from, directoryID, q.Name)
+		a = g.membershipResponse(from.Node, from.Directory, q.Name)
 		if q.Join && a.Stage == stageMember && a.SenderStatus != senderIsMember && h.cfg.AsksToJoin != nil {
-			h.cfg.AsksToJoin(group, q.Name, q.Address)
+			a.RejectReason = h.handleJoinRequest(g, from, q)
 		}
 	default:
-		a = g.bootstrapper.handleProbe(from, q)
+		a = g.bootstrapper.handleProbe(from.Node, q)
 	}
 	b, err := json.Marshal(a)
 	if err != nil {
-		return nil, fmt.Errorf("raftnode: cannot respond to node %v: %w", from, err)
+		return nil, fmt.Errorf("raftnode: cannot respond to node %v: %w", from.Node, err)
 	}
 	return b, nil
 }

@@ -17,6 +17,9 @@ import (
 //
 // Each step can be repeated. The ID belongs to the directory: a node that lost its disk comes back as another member, so the
 // group never relies on lost votes and acknowledgements.
+//
+// A CA may also sign for machines that are not nodes. So a node that requests its own invitation must have a certificate that names
+// it, or that is valid for a member's host. The address in its request proves nothing. An operator's invitation needs no such proof.
 
 // Invitation describes the node that a group wants to add.
 type Invitation struct {
@@ -87,14 +90,52 @@ func (h *Host) memberAddresses(group GroupID) []storedMember {
 	return list
 }
 
+// handleJoinRequest passes on a node's request to be added to a group, or returns why the node may not add itself.
+func (h *Host) handleJoinRequest(g *Group, from Asker, q probeRequest) (rejectReason string) {
+	var addresses []string
+	for _, m := range g.Status().Members {
+		if m.ID == g.self && g.cfg.Advertised != "" {
+			addresses = append(addresses, g.cfg.Advertised)
+		} else {
+			addresses = append(addresses, h.AddressOf(m))
+		}
+	}
+	if err := from.verify(q.Name, addresses); err != nil {
+		return err.Error()
+	}
+	h.cfg.AsksToJoin(g.id, q.Name, q.Address)
+	return ""
+}
+
+// verifyInviter returns an error unless an invitation comes from a configured node, or from a node that its certificate names. The
+// invitation decides whom this node accepts as its peers. A node without configured contacts has to trust every certificate.
+func (h *Host) verifyInviter(from Asker, in *inviteRequest) error {
+	if len(h.cfg.Contacts) == 0 {
+		return nil
+	}
+	var name string
+	for _, m := range decodeMembers(in.Members) {
+		if m.ID == from.Node {
+			name = m.Name
+		}
+	}
+	var addresses []string
+	for _, m := range h.cfg.Contacts {
+		addresses = append(addresses, m.Address)
+	}
+	return from.verify(name, addresses)
+}
+
 // handleInvite accepts or rejects a leader's invitation to join its group.
-func (h *Host) handleInvite(g *Group, in *inviteRequest) probeResponse {
+func (h *Host) handleInvite(g *Group, from Asker, in *inviteRequest) probeResponse {
 	a := probeResponse{Name: h.cfg.Identity.Name}
-	switch {
+	switch unverified := h.verifyInviter(from, in); {
 	case in.Name != a.Name:
 		a.RejectReason = fmt.Sprintf("its name is %q, not %q", a.Name, in.Name)
 	case g.hadData || len(g.Status().Members) > 0:
 		a.RejectReason = "it already has data; a new member must start with an empty directory"
+	case unverified != nil:
+		a.RejectReason = fmt.Sprintf("it cannot verify the leader: %v; add the leader to its --initial-cluster", unverified)
 	case in.Level > h.cfg.Level:
 		a.RejectReason = fmt.Sprintf("its version supports up to feature level %d, but the cluster is at level %d: upgrade it first",
 			h.cfg.Level, in.Level)

@@ -144,7 +144,7 @@ func (p *memTransport) Ask(ctx context.Context, group GroupID, to Member, questi
 		to.ID = p.net.nodeAt(to.Address)
 	}
 	if !p.deliverTo(to.ID, func(r Receiver) {
-		b, err := r.Asked(group, p.self, p.directory, question)
+		b, err := r.Asked(group, Asker{Node: p.self, Directory: p.directory}, question)
 		replies <- reply{b, err}
 	}) {
 		return nil, syscall.ECONNREFUSED

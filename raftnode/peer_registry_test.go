@@ -143,7 +143,7 @@ func TestWipedNodeRejectedByPeerKeepsRunningUntilItIsAddedAgain(t *testing.T) {
 		if g, _ := h.resolveSender(1, 2); g != nil {
 			t.Error("the wiped node still accepts messages for the old member's ID, want them dropped")
 		}
-		if a := h.handleInvite(f.groups[2], &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
+		if a := h.handleInvite(f.groups[2], Asker{}, &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
 			t.Errorf("the response to the invitation is %+v, want the stage %q and no rejection", a, stageJoining)
 		}
 		<-f.groups[2].Done()

@@ -94,9 +94,25 @@ type Receiver interface {
 	// or because it was removed (ErrRemoved). It may call Transport.Ask, to check that the peer belongs to this cluster.
 	Expelled(by NodeID, reason error)
 
-	// Asked responds to a Transport.Ask request from a node with the given directory ID. The sender need not be a peer. The
-	// response has at most 64 KiB.
-	Asked(group GroupID, from NodeID, directoryID uint64, question []byte) (answer []byte, err error)
+	// Asked responds to a Transport.Ask request. The sender need not be a peer. The response has at most 64 KiB.
+	Asked(group GroupID, from Asker, question []byte) (answer []byte, err error)
+}
+
+// Asker describes the sender of a Transport.Ask request. The IDs are the sender's own claims.
+type Asker struct {
+	Node      NodeID
+	Directory uint64
+	// Verify returns an error unless the sender's certificate names the given node, or is valid for the host of one of the
+	// addresses. It is nil if the connection has no certificates.
+	Verify func(name string, addresses []string) error
+}
+
+// verify calls Verify, and accepts a sender whose connection has no certificates.
+func (a Asker) verify(name string, addresses []string) error {
+	if a.Verify == nil {
+		return nil
+	}
+	return a.Verify(name, addresses)
 }
 
 // NewTransport starts the transport of a host. It may call r before it returns.

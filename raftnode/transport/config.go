@@ -34,6 +34,9 @@ type Config struct {
 	// once per connection, on both sides. Nodes that are not known peers are rejected without a call.
 	VerifyPeer func(id raftnode.NodeID, address string, state tls.ConnectionState) error
 
+	// VerifyAsker, if set, implements [raftnode.Asker.Verify] for an Ask request that arrives over TLS.
+	VerifyAsker func(name string, addresses []string, state tls.ConnectionState) error
+
 	// Name, if not nil, returns a node's name for log messages.
 	Name func(raftnode.NodeID) string
 

@@ -125,11 +125,11 @@ func (r *recorder) Removed(id raftnode.NodeID) bool { return id == removedNode }
 
 func (r *recorder) Expelled(by raftnode.NodeID, reason error) { r.expelled <- reason }
 
-func (r *recorder) Asked(group raftnode.GroupID, from raftnode.NodeID, directory uint64, question []byte) ([]byte, error) {
+func (r *recorder) Asked(group raftnode.GroupID, from raftnode.Asker, question []byte) ([]byte, error) {
 	r.mu.Lock()
 	f := r.asked
 	r.mu.Unlock()
-	return f(group, from, directory, question)
+	return f(group, from.Node, from.Directory, question)
 }
 
 // node is a transport under test.

@@ -41,12 +41,18 @@ func (r secretRotation) onNode(n *cluster.Node, args ...string) (out string) {
 // restartAll does a rolling restart with a new secret.
 func (r secretRotation) restartAll(secret string) {
 	r.t.Helper()
+	r.restartAllWith(func(*cluster.Node) []string { return []string{"CONCH_SECRET=" + secret} })
+}
+
+// restartAllWith does a rolling restart that gives each node a new environment.
+func (r secretRotation) restartAllWith(env func(*cluster.Node) []string) {
+	r.t.Helper()
 	for _, n := range r.cluster.Nodes() {
 		r.onNode(n, "members", "ok-to-stop", n.Name)
 		must(r.t, n.Signal(syscall.SIGTERM))
 		_, err := n.Ended(timeoutContext(r.t, time.Minute))
 		must(r.t, err)
-		n.Env = []string{"CONCH_SECRET=" + secret}
+		n.Env = env(n)
 		must(r.t, n.Start())
 	}
 	r.onNode(r.cluster.Nodes()[0], "status", "--check")

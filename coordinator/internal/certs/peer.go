@@ -29,24 +29,43 @@ func (c PeerVerifier) Verify(id raftnode.NodeID, address string, state tls.Conne
 		return errors.New("the peer presented no certificate")
 	}
 	node := c.Member(id)
-	certificate, name := state.PeerCertificates[0], node.Name
-	if nodes := nodeURIs(certificate); len(nodes) > 0 {
+	if nodes := nodeURIs(state.PeerCertificates[0]); len(nodes) > 0 {
+		return checkNodeURIs(nodes, c.Cluster, node.Name)
+	}
+	// The address is empty if this node does not connect to the peer yet.
+	return c.verifyHost(node.Name, cmp.Or(address, node.Address), state.PeerCertificates)
+}
+
+// VerifyAsker accepts the certificate of a node that is not a peer yet if the certificate has that node's URI. A certificate without
+// node URIs must be valid for one of the addresses, which the caller already trusts.
+func (c PeerVerifier) VerifyAsker(name string, addresses []string, state tls.ConnectionState) error {
+	if len(state.PeerCertificates) == 0 {
+		return errors.New("the peer presented no certificate")
+	}
+	if nodes := nodeURIs(state.PeerCertificates[0]); len(nodes) > 0 {
 		return checkNodeURIs(nodes, c.Cluster, name)
 	}
+	if slices.ContainsFunc(addresses, func(address string) bool { return c.verifyHost(name, address, state.PeerCertificates) == nil }) {
+		return nil
+	}
+	return fmt.Errorf("the certificate lacks the URI %s, and is valid for no known node's host", nodeURI(c.Cluster, name))
+}
+
+// verifyHost returns an error unless a certificate chain would be valid when this node dials an address.
+func (c PeerVerifier) verifyHost(name, address string, chain []*x509.Certificate) error {
 	dialConfig := c.DialConfig()
 	host := dialConfig.ServerName
 	if host == "" {
-		// The address is empty if this node does not connect to the peer yet.
-		host, _, _ = net.SplitHostPort(cmp.Or(address, node.Address))
+		host, _, _ = net.SplitHostPort(address)
 	}
 	if host == "" { // x509 would skip the host name check
 		return fmt.Errorf("cannot verify the certificate of node %q: its address is unknown", name)
 	}
 	check := x509.VerifyOptions{Roots: dialConfig.RootCAs, Intermediates: x509.NewCertPool(), DNSName: host}
-	for _, issuer := range state.PeerCertificates[1:] {
+	for _, issuer := range chain[1:] {
 		check.Intermediates.AddCert(issuer)
 	}
-	if _, err := certificate.Verify(check); err != nil {
+	if _, err := chain[0].Verify(check); err != nil {
 		return fmt.Errorf("%w; node %q needs a server certificate that is valid for %q, the host of its peer address", err, name, host)
 	}
 	return nil

@@ -65,15 +65,20 @@ func (g *GlobalFlags) ServerTLS(node config.Serve, secret *certificates.Secret, 
 	return s, err
 }
 
-// serverTLSFromSecret gives each port its own certificate file, or else a certificate from the secret. --cert counts only for the
-// client port. peer has the files of the peer port.
+// serverTLSFromSecret gives each port its own certificate file, or else a certificate from the secret. --cert and --cacert count only
+// for the client port, because their CA may also sign for machines that are not nodes. peer has the files of the peer port.
 func (g *GlobalFlags) serverTLSFromSecret(node config.Serve, secret *certificates.Secret, peer certificates.Files) (s host.TLS, err error) {
+	if node.PeerCert != "" && node.PeerCacert == "" {
+		return s, UsageErrorf("beside a cluster secret, --peer-cert requires --peer-cacert, because --cacert applies only to the client port: set --peer-cacert to the CA of %q on all nodes",
+			node.PeerCert)
+	}
 	issued, err := secret.IssueNode(node.Cluster, node.Name, node.CertificateHosts())
 	if err != nil {
 		return s, UsageErrorf("%v", err)
 	}
 	client := g.certificateFiles()
-	client.RootCAs, client.ClientCAs, client.Issued, peer.Issued = certificates.File{}, peer.ClientCAs, issued, issued
+	client.ClientCAs, client.Issued, peer.Issued = peer.ClientCAs, issued, issued
+	peer.RootCAs = certificates.File{Flag: "--" + config.KeyPeerCacert, Path: node.PeerCacert}
 	if node.PeerCert == "" {
 		peer.Cert, peer.Key = certificates.File{Flag: "--" + config.KeySecretFile}, certificates.File{}
 	}
