@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/testkit/testnet"
 )
 
@@ -180,6 +182,19 @@ func TestNodeJoinsByItselfOnlyWithItsURIOrMemberHost(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The chart gives all pods one wildcard certificate.
+func TestWildcardCertificateAdmitsOnlyPodsOfSameService(t *testing.T) {
+	ca := newTestCA(t)
+	verifier := certs.PeerVerifier{Cluster: "conch", DialConfig: staticTLS(&tls.Config{RootCAs: ca.pool})}
+	for name, want := range map[string]bool{"*.conch-nodes.locks.svc": true, "*.wiki.locks.svc": false, "*.locks.svc": false} {
+		certificate, _ := ca.signCertificate(t, &x509.Certificate{DNSNames: []string{name}})
+		state := tls.ConnectionState{PeerCertificates: []*x509.Certificate{certificate}}
+		if err := verifier.VerifyAsker("conch-3", []string{"conch-0.conch-nodes.locks.svc:7754"}, state); (err == nil) != want {
+			t.Errorf("verifying a certificate for %s returned %v, want it accepted: %t", name, err, want)
+		}
 	}
 }
 
