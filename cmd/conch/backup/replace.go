@@ -44,7 +44,8 @@ func supersedes(name string, next, earlier io.Reader) bool {
 		return errors.As(err, new(*headerError))
 	}
 	newest, err := positions.read(name, next)
-	return err == nil && newest.Cluster == old.Cluster && newest.Cell == old.Cell && newest.position.Continues(old.position)
+	hasSameCells := newest.Cell == old.Cell && (newest.AllCells || !old.AllCells)
+	return err == nil && newest.Cluster == old.Cluster && hasSameCells && newest.position.Continues(old.position)
 }
 
 // asideName returns the name that the earlier file gets when b takes its place. The random number keeps two concurrent commands from

@@ -67,6 +67,27 @@ func TestFileFromBeforeDataLossIsMovedAside(t *testing.T) {
 	testFixedName(t, func(get Getter) (Backup, error) { return Save(get, file) }, ReadSeries(dir))
 }
 
+func TestBackupOfOneCellDoesNotReplaceBackupOfAllCells(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "conch.snapshot")
+	c := newBackupHistory(t, ReadSeries(filepath.Dir(file))).cluster
+	for _, step := range []struct {
+		name  string
+		get   Getter
+		moves bool
+	}{
+		{"one cell", c.cellGetter("default"), false},
+		{"all cells after one cell", c.clusterGetter(), false},
+		{"one cell after all cells", c.cellGetter("default"), true},
+		{"one cell again", c.cellGetter("default"), false},
+	} {
+		c.at = c.at.Add(time.Hour)
+		b, err := Save(step.get, file)
+		if err != nil || (b.EarlierFile != "") != step.moves {
+			t.Errorf("%s: EarlierFile is %q with the error %v, want a moved file: %t", step.name, b.EarlierFile, err, step.moves)
+		}
+	}
+}
+
 func TestSeriesWithoutLimitRemovesNothing(t *testing.T) {
 	s, _ := openSeries(t, 0)
 	h := newBackupHistory(t, s)
