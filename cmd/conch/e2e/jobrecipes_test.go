@@ -97,7 +97,7 @@ func (r *recipe) writeExecutable(name, text string) string {
 // localizeText replaces the addresses and paths in a recipe with the test's own.
 func (r *recipe) localizeText(text string) string {
 	text = strings.NewReplacer(
-		"CONCH_URL=conch://…", "CONCH_ENDPOINTS="+strings.Join(r.cluster.Endpoints(), ","),
+		"/etc/conch-cron.env", r.writeExecutable("conch-cron.env", "CONCH_ENDPOINTS="+strings.Join(r.cluster.Endpoints(), ",")),
 		"/usr/bin/conch", binary, "PATH=/usr/local/bin", "PATH="+r.dir,
 	).Replace(text)
 	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string {
@@ -176,7 +176,7 @@ func (r *recipe) runWithConchCron(text string) {
 
 // runAsSystemCron runs the crontab's line on two machines.
 func (r *recipe) runAsSystemCron(text string) {
-	line := regexp.MustCompile(`(?m)^((?:\S+ ){4}\S+) +(conch .*)`).FindStringSubmatch(text)
+	line := regexp.MustCompile(`(?m)^((?:\S+ ){4}\S+) +(.*conch once .*)`).FindStringSubmatch(text)
 	if !strings.Contains(line[2], "--cron '"+line[1]+"'") || strings.Contains(line[2], "%") {
 		r.Errorf("the crontab line is %q, want its command to contain --cron '%s' and no %% sign", line[0], line[1])
 	}
