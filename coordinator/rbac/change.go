@@ -260,10 +260,10 @@ func (e *editor) applyGrant(x *Grant, remove bool) error {
 	if !e.hasReplaceableRoles && slices.Contains(replaceableRoles, role) {
 		return reject(ErrMissing, "the built-in role %q is not available yet: upgrade all nodes, and start them without --max-level", x.Role)
 	}
-	if err := e.requireCanGrant(x.narrowRules(role.Rules), "this grant"); err != nil {
+	if err := e.requireCanGrant(x.NarrowRules(role.Rules), "this grant"); err != nil {
 		return err
 	}
-	if len(role.Rules) > 0 && len(x.narrowRules(role.Rules)) == 0 {
+	if len(role.Rules) > 0 && len(x.NarrowRules(role.Rules)) == 0 {
 		return reject(ErrInvalid, "role %q has no rule for names %v: the grant would allow nothing", x.Role, x.Within)
 	}
 	grants := 0
@@ -377,7 +377,7 @@ func (t *Table) hasAdministrator(now int64, passwords bool) bool {
 	found := false
 	t.Each(KeyGrant, "", func(_ string, x Item) bool {
 		g := x.(*Grant)
-		if role := t.Role(g.Role); role != nil && g.Until == 0 && newHeld(g.narrowRules(role.Rules)).May(adminPermission) {
+		if role := t.Role(g.Role); role != nil && g.Until == 0 && newHeld(g.NarrowRules(role.Rules)).May(adminPermission) {
 			holders = append(holders, identityRange(g.To))
 			found = strings.HasPrefix(g.To, Certified) && !t.Blocked(g.To)
 		}

@@ -15,9 +15,9 @@ const (
 // use instead, or else how to get the permission. Unlike [Need.Rejection], this text is never stored, so it can change between versions.
 func (h *Permissions) ExplainDenial(identity string, n Need) string {
 	verb, plural, names := n.Verb.String(), n.Kind.String(), n.Names
-	isJob := n.Kind == Keys && isJobRecords(names)
+	jobs, isJob := n.Jobs()
 	if isJob {
-		plural, names = "jobs", jobNamesOf(names)
+		plural, names = "jobs", jobs
 		if n.Verb == Write {
 			verb = "change"
 		}
@@ -59,6 +59,14 @@ func (h *Permissions) describePermitted(n Need, plural string, isJob bool) strin
 		}
 	}
 	return strings.Join(list, " and ")
+}
+
+// Jobs returns the names of the jobs that a need is about, if it is only about job records.
+func (n Need) Jobs() (names Range, ok bool) {
+	if n.Kind != Keys || !isJobRecords(n.Names) {
+		return Range{}, false
+	}
+	return jobNamesOf(n.Names), true
 }
 
 // isJobRecords reports whether a range of keys contains only job records.

@@ -196,8 +196,8 @@ func identityRange(of string) Range {
 	return Exactly(of)
 }
 
-// narrowRules restricts a role's rules to the range g.Within.
-func (g *Grant) narrowRules(rules []Rule) []Rule {
+// NarrowRules restricts a role's rules to the range g.Within.
+func (g *Grant) NarrowRules(rules []Rule) []Rule {
 	if g.Within == Everything {
 		return rules
 	}

@@ -1,9 +1,6 @@
 package rbac
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Need is a permission that a request requires: one verb on all names in a range.
 type Need struct {
@@ -32,16 +29,6 @@ func (n Need) Rejection(identity string) string {
 		text += ": " + Remedy(identity)
 	}
 	return identity + " may not " + text
-}
-
-// Around widens a need for a single name to all names under the same parent path, so that a few rules can cover many similar
-// requests.
-func (n Need) Around() Need {
-	name, exact := strings.CutSuffix(n.Names.To, "\x00")
-	if slash := strings.LastIndexByte(name, '/'); exact && name == n.Names.From && slash > 0 {
-		n.Names = Under(name[:slash])
-	}
-	return n
 }
 
 // Permissions is the immutable set of permissions that one identity has according to one table.
@@ -145,9 +132,11 @@ func (h *Permissions) MayAcquireOrWrite() bool {
 // mayGrant reports whether the identity may give the rules to others, because it holds all of them or administers all
 // identities.
 func (h *Permissions) mayGrant(rules []Rule) bool {
-	if h.May(adminPermission) {
-		return true
-	}
+	return h.May(adminPermission) || h.Covers(rules)
+}
+
+// Covers reports whether the permissions allow everything that the rules allow.
+func (h *Permissions) Covers(rules []Rule) bool {
 	for _, r := range rules {
 		verbs := r.Kind.withImplied(r.Verbs)
 		for i := range verbNames {

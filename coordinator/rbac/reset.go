@@ -98,7 +98,7 @@ func (t *Table) Administrators() (list []string) {
 	t.Each(KeyGrant, "", func(_ string, x Item) bool {
 		g := x.(*Grant)
 		role := t.Role(g.Role)
-		if role != nil && newHeld(g.narrowRules(role.Rules)).May(adminPermission) && !slices.Contains(list, g.To) {
+		if role != nil && newHeld(g.NarrowRules(role.Rules)).May(adminPermission) && !slices.Contains(list, g.To) {
 			list = append(list, g.To)
 		}
 		return true

@@ -95,7 +95,7 @@ func (t *Table) RulesOf(identity string) []Rule {
 func (t *Table) grantedRules(identity string) (rules []Rule) {
 	t.forEachGrant(identity, func(g *Grant) {
 		if role := t.Role(g.Role); role != nil {
-			rules = append(rules, g.narrowRules(role.Rules)...)
+			rules = append(rules, g.NarrowRules(role.Rules)...)
 		}
 	})
 	return rules

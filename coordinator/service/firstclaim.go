@@ -42,9 +42,14 @@ func firstClaimOf(request any) machine.Op {
 	return nil
 }
 
-// skipForbiddenFirstClaim removes the first claim from a prepared call if the caller lacks a permission for the claim.
+// skipForbiddenFirstClaim removes the first claim from a prepared call if the caller lacks a permission for the claim. If the caller
+// may not open a session either, the claim stays, so that the denial names the lock or election.
 func skipForbiddenFirstClaim(c *Call, t *rbac.Table, now int64) {
-	if firstClaimOf(c.request) != nil && PrincipalOf(c.Caller, t, now).Authorize(c.Needs().Rights...) != Allow {
+	if firstClaimOf(c.request) == nil {
+		return
+	}
+	p := PrincipalOf(c.Caller, t, now)
+	if d := p.Authorize(c.Needs().Rights...); d == CountOnly || (d == Deny && (p.Rejection != nil || p.Held.MayAcquireOrWrite())) {
 		c.request.(*machine.OpenSession).FirstClaim = nil
 	}
 }

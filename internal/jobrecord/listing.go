@@ -36,7 +36,15 @@ func SplitName(job string) (path, base string) {
 // ListingPrefix returns the start of the keys that list the replicas of a job. A random ID of each replica follows it.
 func ListingPrefix(job string) string {
 	path, _ := SplitName(job)
-	return path + "conch-replicas/"
+	return path + listingDirectory
+}
+
+const listingDirectory = "conch-replicas/"
+
+// IsListingKey reports whether a key is under the ListingPrefix of a job, or is such a prefix.
+func IsListingKey(key string) bool {
+	path, _ := SplitName(key)
+	return strings.HasSuffix("/"+path, "/"+listingDirectory)
 }
 
 // Listing is the value of a replica's key. Its times are on the cluster's clock.

@@ -12,8 +12,13 @@ import (
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
-// maxDenialKeys is how many pairs of identity and missing rule a node counts separately.
-const maxDenialKeys = 1000
+const (
+	// maxDenialKeys is how many pairs of identity and missing rule a node counts separately.
+	maxDenialKeys = 1000
+	// maxRulesPerIdentity keeps a client with ever new names from hiding the denials of all other clients. Its further denials are
+	// counted together, without a rule.
+	maxRulesPerIdentity = 50
+)
 
 // denialCounter counts and logs the requests that lacked a permission, also in dry-run mode. Any goroutine may use it.
 type denialCounter struct {
@@ -21,6 +26,7 @@ type denialCounter struct {
 	mu     sync.Mutex
 	since  time.Time // when counting began; zero while authentication is disabled
 	counts map[denialKey]*api.Refusals
+	rules  map[string]int             // the number of keys in counts, by identity
 	logged map[string]*denialLogState // by identity
 }
 
@@ -36,7 +42,9 @@ const denialLogInterval = time.Minute
 type denialKey struct{ identity, rule string }
 
 func newDenialCounter(log *zerolog.Logger) *denialCounter {
-	return &denialCounter{log: log, counts: map[denialKey]*api.Refusals{}, logged: map[string]*denialLogState{}}
+	return &denialCounter{
+		log: log, counts: map[denialKey]*api.Refusals{}, rules: map[string]int{}, logged: map[string]*denialLogState{},
+	}
 }
 
 // reset forgets all denials. enabled says whether authentication is now enabled.
@@ -44,6 +52,7 @@ func (d *denialCounter) reset(enabled bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	clear(d.counts)
+	clear(d.rules)
 	clear(d.logged)
 	d.since = (time.Time{})
 	if enabled {
@@ -58,13 +67,17 @@ func (d *denialCounter) Note(trial bool, identity, address, rule, reason string)
 	key := denialKey{identity, rule}
 	x := d.counts[key]
 	if x == nil {
-		if len(d.counts) >= maxDenialKeys {
+		if d.rules[identity] >= maxRulesPerIdentity {
+			key.rule = ""
+		}
+		if d.counts[key] == nil && len(d.counts) >= maxDenialKeys {
 			key = denialKey{identity: service.Others}
 		}
 		x = d.counts[key]
 		if x == nil {
 			x = &api.Refusals{Identity: key.identity, Rule: key.rule}
 			d.counts[key] = x
+			d.rules[key.identity]++
 		}
 	}
 	now := time.Now()

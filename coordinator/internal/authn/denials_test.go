@@ -45,3 +45,19 @@ func TestDenialsAreLoggedOncePerMinute(t *testing.T) {
 		}
 	})
 }
+
+func TestClientWithEverNewNamesHidesNoOtherDenial(t *testing.T) {
+	log := zerolog.Nop()
+	r := newDenialCounter(&log)
+	for i := range 2 * maxDenialKeys {
+		r.Note(false, "noisy", "", fmt.Sprint("read keys exactly k", i), "denied")
+	}
+	r.Note(false, "quiet", "", "read keys exactly q", "denied")
+	list := r.Report().GetRefusals()
+	if len(list) != maxRulesPerIdentity+2 {
+		t.Fatalf("the report has %d entries, want %d rules, their overflow and the other client", len(list), maxRulesPerIdentity)
+	}
+	if last := list[len(list)-1]; last.GetIdentity() != "quiet" || last.GetRule() == "" {
+		t.Errorf("the last entry is %v, want the rule of the other client", last)
+	}
+}
