@@ -199,7 +199,7 @@ func TestCellFlagOverridesEnvironmentWhichOverridesConfigFile(t *testing.T) {
 		{"cell = 'team'", "other", "--cell default status", "default"},
 		{"cell = 'team'\nnmae = 'n1'", "", "status", ""},
 		{"cell = ''", "", "status", ""},
-		{"nmae = 'n1'", "", "status", "default"},
+		{"nmae = 'n1'", "", "status", ""},
 		{"", "", "--cell team cells delete team", "default"},
 		{"", "", "--cell team members ls", "team"},
 	} {

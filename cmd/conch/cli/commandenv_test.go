@@ -34,8 +34,8 @@ func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 	}
 }
 
-// TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope checks that the CONCH_UNDER of an enclosing command neither sets --under, nor
-// widens a grant by replacing the user's path.
+// TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope checks that the CONCH_UNDER of an enclosing command does not set --under,
+// and that a path in that variable is not ignored.
 func TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope(t *testing.T) {
 	tier.Require(t, tier.CI, "starts dozens of processes")
 	c := startCluster(t, "--nodes", "1")
@@ -48,16 +48,13 @@ func TestAuthGrantInsideLockCommandDoesNotUseInheritedPathScope(t *testing.T) {
 		code   int
 		says   string
 	}{
-		{`"$0" auth grant add client a`, 64, "pass --under"},
-		{`"$0" auth grant rm client a`, 64, "pass --under"},
+		{`"$0" auth grant add client a`, 0, "a has the role client\n"},
+		{`"$0" auth grant rm client a`, 0, "a does not have the role client\n"},
 		{`"$0" auth grant add client a --under team`, 0, "a has the role client under team\n"},
 		{`"$0" auth grant add client a --exactly x`, 0, "a has the role client exactly x\n"},
-		{`CONCH_UNDER="team 1" "$0" auth grant add client a`, 0, "a has the role client under team 1\n"},
-		{`CONCH_UNDER= "$0" auth grant add client a`, 0, "a has the role client\n"},
-		{`CONCH_UNDER= "$0" auth grant rm client a`, 0, "a does not have the role client\n"},
+		{`CONCH_UNDER="team 1" "$0" auth grant add client a`, 64, "CONCH_UNDER does not set --under"},
 	} {
 		lock := c.newCommand("lock", "deploy", "--", "sh", "-c", tt.script, conch)
-		lock.Env = append(lock.Env, "CONCH_UNDER=outside")
 		if got := runToExit(t, lock); got.code != tt.code || !strings.Contains(got.out+got.err, tt.says) {
 			t.Errorf("%s: got %v, want exit code %d and %q in the output", tt.script, got, tt.code, tt.says)
 		}

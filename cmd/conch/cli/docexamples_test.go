@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -80,7 +81,8 @@ func allShellExamples(t *testing.T) (out []shellExample) {
 				if strings.Contains(e.Text, "# conch:") {
 					continue // TestDocumentedJobRecipesRun in package e2e runs this example.
 				}
-				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(e.Text, ""))
+				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(
+					strings.ReplaceAll(e.Text, "/etc/conch-cron.env", os.DevNull), ""))
 			case "ini": // a systemd unit
 				for _, m := range regexp.MustCompile(`(?m)^ExecStart=\S*/(conch .*)$`).FindAllStringSubmatch(e.Text, -1) {
 					blocks = append(blocks, m[1])
@@ -97,6 +99,34 @@ func allShellExamples(t *testing.T) (out []shellExample) {
 		}
 	}
 	return out
+}
+
+// The system's cron mails a crontab's variables, and all users can read a program's arguments.
+func TestNoRecipeShowsSecretInMailOrProcessList(t *testing.T) {
+	urlInCrontab := regexp.MustCompile(`(?m)^CONCH_URL=`)
+	secretArgument := regexp.MustCompile(`(?i)\bcurl [^|\n]*"[^"\n]*\$\{?(\w*(token|secret_access_key|password)|CHAT_URL|HEARTBEAT_URL)\b`)
+	throughFile := regexp.MustCompile(`<\(echo [^)]*\)`)
+	recipes := map[string]string{}
+	for _, page := range documentationPages(t) {
+		for i, e := range page.Examples {
+			if e.Language == "sh" || e.Language == "crontab" {
+				recipes[fmt.Sprint(e.Language, " ", i, " of ", page.Name)] = e.Text
+			}
+		}
+	}
+	example, err := os.ReadFile("../../../examples/backup/crontab")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recipes["crontab of examples/backup"] = string(example)
+	for name, text := range recipes {
+		if strings.HasPrefix(name, "crontab") && urlInCrontab.MatchString(text) {
+			t.Errorf("the %s sets CONCH_URL, want the URL in a file of its own", name)
+		}
+		if found := secretArgument.FindString(throughFile.ReplaceAllString(strings.ReplaceAll(text, "\\\n", " "), "")); found != "" {
+			t.Errorf("the %s has %q, want curl to read the secret from a file or a pipe", name, found)
+		}
+	}
 }
 
 // documentationPages returns the pages of the documentation.
@@ -118,7 +148,7 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recordingConch), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range []string{"state.json", "motd.txt", "reboot.handle", "secret.txt"} { // The examples read these files.
+	for _, file := range []string{"state.json", "motd.txt", "reboot.handle", "secret.txt", "leaked.env"} { // The examples read these.
 		if err := os.WriteFile(filepath.Join(home, file), []byte("{}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +191,8 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 				words[i] = newSecretFile(t)
 			}
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
-			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ")
+			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ") ||
+				strings.Contains(errs, "the input has no access token")
 			if code == app.ExitUsage && !lacksInput {
 				t.Errorf("%s: the example exits with code 64, want no usage error:\n%s\nstderr: %s", it.where, it.text, errs)
 			}

@@ -106,7 +106,7 @@ func (r *reference) addDescription(text string) {
 }
 
 func (r *reference) addFlags(flags *pflag.FlagSet) {
-	var rows []string
+	var rows, variables []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" || f.Name == app.LongFlag {
 			return
@@ -119,15 +119,23 @@ func (r *reference) addFlags(flags *pflag.FlagSet) {
 		if f.Shorthand != "" {
 			name = "-" + f.Shorthand + ", " + name
 		}
-		text = toMarkdown(strings.TrimSuffix(text, " ["+app.EnvVarName(f)+"]"))
+		text = toMarkdown(strings.TrimSuffix(strings.TrimSuffix(text, app.NoVariableNote), " ["+app.EnvVarName(f)+"]"))
 		switch value := strings.Trim(f.DefValue, "[]"); value {
 		case "", "0", "0s", "false":
 		default:
 			text += " (default: `" + value + "`)"
 		}
 		escape := strings.NewReplacer("|", `\|`).Replace
-		rows = append(rows, fmt.Sprintf("`%s` | %s | `%s`", escape(name), escape(text), app.EnvVarName(f)))
+		rows = append(rows, fmt.Sprintf("`%s` | %s", escape(name), escape(text)))
+		variables = append(variables, toMarkdown(app.EnvVarName(f)))
 	})
+	if strings.Join(variables, "") == "" {
+		r.addTable("flag | description", rows)
+		return
+	}
+	for i, variable := range variables {
+		rows[i] += " | " + variable
+	}
 	r.addTable("flag | description | environment variable", rows)
 }
 

@@ -37,9 +37,11 @@ func newRootCommand(a *app.App) *cobra.Command {
 		Long: `Locks are granted in request order. Each new holder gets a higher fencing token than the previous
 holder, so the protected resource can reject writes from a stale holder.
 
-Results go to standard output, and messages to standard error. Every flag has an environment variable,
-such as CONCH_ENDPOINTS for --endpoints. If a flag's variable is not CONCH_ plus the flag's name, the
-flag's help names the variable.
+Results go to standard output, and messages to standard error.
+
+Flags that are settings have an environment variable, such as CONCH_ENDPOINTS for --endpoints. These are
+the global flags, and the flags of dev, init, join, serve, snapshot restore, members recover, cron, once,
+elect, lock and locks acquire. Any other flag has a variable only if its help names one.
 
 CONCH_URL, which conch access prints, holds the addresses, the CA's key, an access token and the cell.
 It overrides the variables for those settings, and flags on the command line override it.
@@ -71,8 +73,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 				return err
 			}
 			a.DefaultToLocalNode(cmd)
-			app.WarnOfMisspelledVariables(a, cmd.Root())
-			return nil
+			return app.CheckStrayVariables(a, cmd)
 		},
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
 			if version {
@@ -121,7 +122,6 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		}
 	}
 	addListAliases(root)
-	app.VisitFlags(root, app.DescribeVariable)
 	app.VisitFlags(root, a.InstallNormalizer)
 	addCompletion(a, root)
 	return root

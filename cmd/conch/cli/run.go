@@ -39,7 +39,8 @@ func supervisesPrograms(root *cobra.Command, args []string) bool {
 func runCommandLine(a *app.App, args []string) int {
 	root := newRootCommand(a)
 	cmd, err := locking.ResolveOnceJobName(root, args)
-	err = cmp.Or(app.CheckSecretFileArgs(args), err)
+	selected, ownArgs, _ := root.Find(args) // cobra reports an unknown command later
+	err = cmp.Or(app.CheckSecretFileArgs(args), app.CheckClusterSecretArgs(selected, ownArgs), err)
 	root.SetArgs(protectNegativeNumbers(root, args))
 	log := &app.LogWriter{To: a.Err}
 	if supervisesPrograms(root, args) {

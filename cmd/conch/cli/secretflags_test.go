@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
 func TestSecretInPlaceOfItsFileStaysOutOfTheError(t *testing.T) {
@@ -54,4 +57,25 @@ func TestExistingFileMayHaveNameLikeToken(t *testing.T) {
 	if code := runCommandLine(a, []string{"version", "--credential-file", name}); code != 0 {
 		t.Errorf("with an existing file, got exit code %d and stderr %q, want exit code 0", code, errs)
 	}
+}
+
+func TestClusterSecretInPlaceOfSettingStaysOutOfTheError(t *testing.T) {
+	secret := strings.Repeat("5ec2e7", 10) + "abcd"
+	check := func(env map[string]string, line string) {
+		t.Helper()
+		got := executeWith(nil, env, strings.Fields(strings.ReplaceAll(line, "SECRET", secret))...)
+		checkExit(t, line, got, app.ExitUsage, "a cluster secret")
+		if strings.Contains(got.out+got.err, secret[:12]) {
+			t.Errorf("%s prints %v, want it without the secret", line, got)
+		}
+	}
+	for _, line := range []string{
+		"join --name SECRET 10.0.0.1", "init --name=SECRET 10.0.0.1", "join SECRET 10.0.0.1", "join SECRET=10.0.0.1", "join a,b=SECRET",
+		"join --ports SECRET 10.0.0.1", "join --dir SECRET 10.0.0.1", "serve --name SECRET", "serve --cluster SECRET", "serve SECRET",
+		"snapshot restore file --name SECRET",
+	} {
+		check(nil, line)
+	}
+	check(map[string]string{"CONCH_NAME": secret}, "serve")
+	checkExit(t, "a hash as the name of a lock", execute(clitest.NewCell(t), "lock", secret, "--", "true"), 0)
 }

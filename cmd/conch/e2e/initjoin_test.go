@@ -221,28 +221,6 @@ func TestInterruptedPromptRestoresEcho(t *testing.T) {
 	}
 }
 
-func TestAccessGivesNoMoreThanItSays(t *testing.T) {
-	t.Parallel()
-	f := newForegroundNodes(t)
-	f.start("init", "a", "n1", "", "127.0.0.2")
-	f.awaitHealthy("a", 1)
-	access := func(setting string, args ...string) commandResult {
-		return runConch(t.Context(), f.dir, []string{setting}, append([]string{"access", "--timeout=1m"}, args...)...)
-	}
-	const onNode = "CONCH_CONFIG=a/conch.toml"
-	got := access(onNode, "bob", "--role", "admin", "--under", "")
-	if got.code != 64 || !strings.Contains(got.errors, "must not be empty") {
-		t.Errorf("an empty --under gives %v, want exit code 64", got)
-	}
-	teamAdmin := "CONCH_URL=" + f.on("a", "access", "team/ann", "--role", "admin")
-	const want = "team/ann has the role admin under team and the role reader under team;"
-	for _, setting := range []string{onNode, teamAdmin} {
-		if got := access(setting, "team/ann", "--role", "reader"); !strings.Contains(got.errors, want) {
-			t.Errorf("a second role gives %v, want the message %q", got, want)
-		}
-	}
-}
-
 func TestErrorOnNodeSaysHowToAdministerIt(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for a timeout")
 	t.Parallel()

@@ -34,6 +34,11 @@ func CommandPath(cmd *cobra.Command) string {
 // SelectCell sets the cell that a command connects to, according to the command's scope.
 func (a *App) SelectCell(cmd *cobra.Command, args []string) error {
 	s, cell := ScopeOf(cmd), a.Global.Cell
+	if s != ScopeServer && s != ScopeNone {
+		if err := checkNamedConfigFile(a, cmd); err != nil {
+			return err
+		}
+	}
 	switch {
 	case s == ScopeCell:
 		return a.cellFromFile(cmd)

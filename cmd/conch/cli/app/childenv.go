@@ -18,6 +18,10 @@ const (
 
 	CredentialVariable = "CONCH_CREDENTIAL_FILE"
 	CellVariable       = "CONCH_CELL"
+
+	// CronInputVariable passes a job's standard input from conch cron to its call. The text may be a password, and all users can read
+	// a process's arguments.
+	CronInputVariable = "CONCH_CRON_INPUT"
 )
 
 // EventVariables returns the names of the environment variables that describe a change to the command of conch kv watch.
@@ -39,11 +43,14 @@ func cellVariables(g *GlobalFlags) []string {
 	return []string{CellVariable + "=" + g.Cell}
 }
 
-// securityVariables returns the entries that pass the flags for TLS and authentication to a child command. File paths are absolute, so
-// they work from any directory.
-func securityVariables(g *GlobalFlags) (own []string) {
+// securityVariables returns the entries that pass the configuration file, and the flags for TLS and authentication, to a child command.
+// File paths are absolute, so they work from any directory.
+func securityVariables(a *App) (own []string) {
+	g := &a.Global
+	configFile, _ := a.Getenv(configVariable)
 	for _, file := range []struct{ variable, path string }{
 		{"CONCH_CACERT", g.CACert}, {"CONCH_CERT", g.Cert}, {tlsKeyVariable, g.Key}, {CredentialVariable, g.CredentialFile},
+		{configVariable, configFile},
 	} {
 		if file.path == "" {
 			continue
@@ -68,7 +75,7 @@ func EndpointsVariable(a *App) string {
 // the variables named in not, which may describe an outer command. It then adds own (KEY=value entries) and the connection
 // settings, so that nested clients reach the same cluster. The result has neither an access token nor the cluster secret.
 func (a *App) ChildEnvironment(not []string, own ...string) []string {
-	own = slices.Concat(own, []string{EndpointsVariable(a)}, cellVariables(&a.Global), securityVariables(&a.Global))
+	own = slices.Concat(own, []string{EndpointsVariable(a)}, cellVariables(&a.Global), securityVariables(a))
 	u := a.Global.URL()
 	if u != nil {
 		own = append(own, clusterurl.Variable+"="+u.String())
@@ -86,7 +93,7 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 // CallEnvironment returns the environment for another conch process that connects with the settings of this process. Unlike
 // ChildEnvironment, it leaves the token in CONCH_URL, and lets the process look for the local node, which may start later.
 func CallEnvironment(a *App) []string {
-	own, u := securityVariables(&a.Global), a.Global.URL()
+	own, u := securityVariables(a), a.Global.URL()
 	switch {
 	case u != nil:
 		own = append(own, clusterurl.Variable+"="+u.Text())
@@ -109,6 +116,7 @@ func environmentWith(a *App, not, own []string) []string {
 		"CONCH_KEY":        a.Global.inNodeEnvironment, // the key of the node's certificate
 		tlsKeyVariable:     true,
 		CredentialVariable: true,
+		CronInputVariable:  true,
 		"CONCH_INSECURE":   true,
 	}
 	for _, name := range not {

@@ -21,6 +21,7 @@ func TestNestedCommandsInheritConnectionSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &App{
+		Getenv:  os.LookupEnv,
 		Environ: os.Environ,
 		Global:  GlobalFlags{Endpoints: []string{"a:1", "b:2"}, Cell: DefaultCell, CACert: "ca.pem", Cert: "/tls/c.pem", Key: "c.key"},
 	}

@@ -34,6 +34,9 @@ func ReadClusterSecret(a *App, cmd *cobra.Command, file string) (*certificates.S
 
 // LocalClusterSecret returns the cluster secret of the node on this machine, or nil if that node has none.
 func LocalClusterSecret(a *App) (*certificates.Secret, error) {
+	if err := checkNamedConfigFile(a, a.Cmd); err != nil {
+		return nil, err
+	}
 	return ReadClusterSecret(a, a.Cmd, NodeSettings(a, a.Cmd)(config.KeySecretFile))
 }
 

@@ -1,7 +1,6 @@
 package app
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -9,29 +8,57 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
-	"github.com/conch-lock/conch/cmd/conch/pgfence"
-	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 // variablePrefix is the prefix of all environment variables that conch reads.
 const variablePrefix = "CONCH_"
 
-// EnvVarName returns the name of a flag's environment variable.
+// envAnnotation holds the name of a flag's environment variable. A flag has no variable unless it declares one: an operator's commands
+// run in the environment of a node or of a job, whose settings must not become their arguments.
+const envAnnotation = "conch.env"
+
+// EnvVarName returns the name of a flag's environment variable, or "" if the flag has none.
 func EnvVarName(f *pflag.Flag) string {
 	if named := f.Annotations[envAnnotation]; len(named) == 1 {
 		return named[0]
 	}
-	return variablePrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+	return ""
 }
 
-// envAnnotation overrides the name of a flag's environment variable. Commands under a lock or leadership get CONCH_TOKEN and
-// CONCH_SESSION, which must not set the --token and --session flags of nested conch commands.
-const envAnnotation = "conch.env"
+// usualVariable returns CONCH_ plus the name of a flag or setting.
+func usualVariable(flag string) string {
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
 
-// SetEnvVarName declares the name of a flag's environment variable.
+// SetEnvVarName gives a flag the environment variable env, and names the variable in the flag's help.
 func SetEnvVarName(flags *pflag.FlagSet, flag, env string) {
-	annotate(flags.Lookup(flag), envAnnotation, env)
+	f := flags.Lookup(flag)
+	annotate(f, envAnnotation, env)
+	f.Usage += " [" + env + "]"
+}
+
+// DeclareVariables calls [SetEnvVarName] with the usual variable of each named flag.
+func DeclareVariables(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		SetEnvVarName(flags, name, usualVariable(name))
+	}
+}
+
+// NoVariableNote ends the help of a flag that [DeclareAllVariables] has left out.
+const NoVariableNote = " [no variable]"
+
+// DeclareAllVariables gives the usual variable to each flag that has none yet, except for the named flags. It is for the commands whose
+// flags are settings, which the top-level help lists.
+func DeclareAllVariables(flags *pflag.FlagSet, except ...string) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		switch {
+		case slices.Contains(except, f.Name):
+			f.Usage += NoVariableNote
+		case EnvVarName(f) == "":
+			annotate(f, envAnnotation, usualVariable(f.Name))
+		}
+	})
 }
 
 // sourceAnnotation records the environment variable or configuration file that set a flag, for error messages.
@@ -78,24 +105,14 @@ func (a *App) lookupFlagEnv(f *pflag.Flag) (value string, ok bool) {
 			return "", false
 		}
 	}
-	if EnvVarName(f) == run.UnderVariable && a.IsUnderVariableReplaced() {
-		return "", false
-	}
 	return a.Getenv(EnvVarName(f))
-}
-
-// IsUnderVariableReplaced reports whether an enclosing conch command has set CONCH_UNDER for its own purpose. That value is no path for
-// --under, and it replaces any path that the user had set.
-func (a *App) IsUnderVariableReplaced() bool {
-	value, _ := a.Getenv(run.UnderVariable)
-	return run.DescribesEnclosingCommand(value)
 }
 
 // ApplyEnvironment sets the flags that are not on the command line from their environment variables, and from CONCH_URL.
 func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 	var wrong error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed || wrong != nil || f.Name == "help" || f.Name == LongFlag || f.Name == "version" {
+		if f.Changed || wrong != nil || EnvVarName(f) == "" {
 			return
 		}
 		value, ok := a.lookupFlagEnv(f)
@@ -131,53 +148,5 @@ func VisitFlags(cmd *cobra.Command, f func(*pflag.Flag)) {
 	cmd.LocalFlags().VisitAll(f)
 	for _, c := range cmd.Commands() {
 		VisitFlags(c, f)
-	}
-}
-
-// DescribeVariable appends the name of a flag's environment variable to its help, if the name is not the default.
-func DescribeVariable(f *pflag.Flag) {
-	if f.Annotations[envAnnotation] != nil {
-		f.Usage += " [" + EnvVarName(f) + "]"
-	}
-}
-
-// minSuggestedNameLength is the minimum length, after CONCH_, of a variable name that is suggested for a typo. Variables that
-// resemble shorter names often belong to other programs: Kubernetes sets CONCH_PORT for a service called conch.
-const minSuggestedNameLength = 6
-
-// KnownVariables lists the environment variables that conch reads or sets.
-type KnownVariables []string
-
-// ListVariables returns the variables of all commands.
-func ListVariables(root *cobra.Command) KnownVariables {
-	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
-		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable},
-		[]string{JobVariable, JobStateVariable, clusterurl.Variable, SecretVariable})
-	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
-	return known
-}
-
-// CheckSpelling returns an error for an unknown CONCH_ variable whose name is close to a known variable.
-func (known KnownVariables) CheckSpelling(name string) error {
-	if !strings.HasPrefix(name, variablePrefix) || slices.Contains(known, name) {
-		return nil
-	}
-	typos := 1 + (len(name)-len(variablePrefix))/10 // longer names may have more typos
-	for _, meant := range known {
-		if len(meant) >= len(variablePrefix)+minSuggestedNameLength && config.EditDistance(name, meant) <= typos {
-			return fmt.Errorf("%s has no effect: did you mean %s?", name, meant)
-		}
-	}
-	return nil
-}
-
-// WarnOfMisspelledVariables checks the spelling of the variables in the environment.
-func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
-	known := ListVariables(root)
-	for _, kv := range a.Environ() {
-		name, _, _ := strings.Cut(kv, "=")
-		if err := known.CheckSpelling(name); err != nil {
-			Warn(a, "%v", err)
-		}
 	}
 }

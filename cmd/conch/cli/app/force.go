@@ -12,11 +12,9 @@ import (
 const ForceHelp = `--force skips the wait for the holder, also if an earlier command has started that wait. Only the lock
 delay of the holder's request remains. A holder that is merely cut off keeps working.`
 
-// AddForceFlag registers --force. variable is the flag's environment variable, which differs by command, so that a setting for one
-// command never forces another.
-func AddForceFlag(c *cobra.Command, force *bool, variable string) {
+// AddForceFlag registers --force.
+func AddForceFlag(c *cobra.Command, force *bool) {
 	c.Flags().BoolVar(force, "force", false, "do not wait for the holder to stop; use it only if the holder is down")
-	SetEnvVarName(c.Flags(), "force", variable)
 }
 
 // InSelectedCell adds --cell to a suggested conch command, unless the default cell is selected. A token or session ID may exist in

@@ -63,6 +63,7 @@ func (g *GlobalFlags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&g.Cell, "cell", DefaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
 	MarkAddresses(flags, "endpoints")
 	NormalizeWith(flags, NormalizeKeyword, "output")
+	DeclareAllVariables(flags)
 }
 
 // Check validates the global flags.

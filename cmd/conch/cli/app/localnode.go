@@ -23,7 +23,7 @@ import (
 const packagedConfigFile = "/etc/conch.toml"
 
 // LocalNode locates the node on this machine from the settings that conch serve would use: environment variables, and the file
-// in CONCH_CONFIG or else packagedConfigFile. Unreadable settings are ignored.
+// in CONCH_CONFIG or else packagedConfigFile. An unreadable packagedConfigFile is ignored, because most users may not read it.
 func (a *App) LocalNode(cmd *cobra.Command) config.LocalNode {
 	return config.FindLocalNode(NodeSettings(a, cmd))
 }
@@ -37,10 +37,10 @@ func NodeSettings(a *App, cmd *cobra.Command) func(key string) string {
 	file := configFilePath(a)
 	var values map[string]string
 	if file != "" {
-		values, _ = config.ReadFile(file, ConfigFileSchema(serve)) // conch serve reports errors in the file
+		values, _ = config.ReadFile(file, ConfigFileSchema(serve)) // see checkNamedConfigFile
 	}
 	return func(key string) string {
-		if value, _ := a.Getenv(variablePrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))); value != "" {
+		if value, _ := a.Getenv(usualVariable(key)); value != "" {
 			return strings.TrimSuffix(value, "\r")
 		}
 		return values[key]
@@ -49,8 +49,28 @@ func NodeSettings(a *App, cmd *cobra.Command) func(key string) string {
 
 // configFilePath returns the path of the local node's configuration file, or "" if there is none to read.
 func configFilePath(a *App) string {
-	named, _ := a.Getenv("CONCH_CONFIG")
+	named, _ := a.Getenv(configVariable)
 	return cmp.Or(named, a.DefaultConfigFile)
+}
+
+// configVariable names the configuration file of the local node.
+const configVariable = "CONCH_CONFIG"
+
+// checkNamedConfigFile fails if CONCH_CONFIG names a file that cannot be used. Without the file's address and cell, the command would
+// go to whichever node listens on the default port.
+func checkNamedConfigFile(a *App, cmd *cobra.Command) error {
+	file, _ := a.Getenv(configVariable)
+	serve, _, err := cmd.Root().Find([]string{"serve"})
+	if file == "" || err != nil {
+		return nil
+	}
+	switch _, err := config.ReadFile(file, ConfigFileSchema(serve)); {
+	case errors.Is(err, fs.ErrPermission):
+		return UsageErrorf("%s: %v; to administer that node, use sudo, and otherwise unset the variable", configVariable, err)
+	case err != nil:
+		return UsageErrorf("%s: %v; correct the file or its path, or unset the variable", configVariable, err)
+	}
+	return nil
 }
 
 // DefaultToLocalNode points a client command at the node on this machine, unless --endpoints is set.
@@ -98,9 +118,9 @@ func findLocalEndpoint(own []net.Addr) string {
 // localDialTimeout limits a connection attempt to one of this machine's own addresses.
 const localDialTimeout = 200 * time.Millisecond
 
-// ConnectViaDataDir connects through the Unix socket in dir if --data-dir is on the command line. Otherwise it calls Connect.
+// ConnectViaDataDir connects through the Unix socket in dir if --data-dir is set. Otherwise it calls Connect.
 func ConnectViaDataDir(ctx context.Context, a *App, dir string) (*sdk.Client, error) {
-	if IsOnCommandLine(a.Cmd, config.KeyDataDir) {
+	if IsFlagSet(a.Cmd, config.KeyDataDir) {
 		return a.DialSocket(ctx, dir)
 	}
 	return a.Connect(ctx)

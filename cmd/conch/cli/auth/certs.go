@@ -130,6 +130,7 @@ A client that presents the certificate of NAME (mTLS) has the identity cert/NAME
 	f := cmd.Flags()
 	f.StringVar(&c.dir, "dir", "", "`DIR` to write the certificates and keys to")
 	f.StringVar(&c.cluster, "cluster", "conch", "cluster `NAME`; must match conch serve --cluster")
+	app.DeclareVariables(f, "cluster")
 	f.StringArrayVar(&c.nodes, "node", nil,
 		"create a node certificate for these host names or IP addresses, as `NAME=HOST[,HOST...]` (repeatable)")
 	f.StringArrayVar(&c.clients, "client", nil, "create a client certificate for `NAME` (repeatable)")

@@ -54,7 +54,7 @@ rebuilt from this node's replica.`,
 	f.Uint64Var(&cfg.Above, "above", 0, aboveUsage)
 	f.BoolVar(&look, "dry-run", false, "show the node's state without changing it")
 	f.BoolVar(&force, "force", false, "recover even if another node has a leader or cannot be asked")
-	app.SetEnvVarName(f, "force", "CONCH_RECOVER_FORCE")
+	app.DeclareAllVariables(f, "force")
 	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {
 		fillFromNodeConfig(a, a.Cmd, &cfg)
 		if cfg.DataDir == "" {

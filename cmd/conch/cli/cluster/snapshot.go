@@ -52,7 +52,7 @@ func snapshotSaveCommand() *cobra.Command {
 		Long: `Writes a backup to FILE, or to standard output if FILE is "-". The backup can be taken from any node.
 The backup contains every write acknowledged before it started. FILE is replaced only by a complete,
 verified backup, and is readable only by its owner. If FILE is a backup from before the cluster lost its
-data, or of another cluster or cell, the command moves it to FILE.before-TIME_NUMBER and warns.
+data, or of another cluster or other cells, the command moves it to FILE.before-TIME_NUMBER and warns.
 
 The backup contains every cell, with its settings and placement. Only --cell on the command line limits
 it to one cell; CONCH_CELL and the configuration file do not. If a cell has no quorum, the command saves
@@ -85,8 +85,8 @@ index (see conch snapshot verify).`,
 	f.DurationVar(&s.every, "every", 0, "keep running, and save a backup at this interval")
 	f.IntVar(&s.keep, "keep", 0, fmt.Sprintf("number of backups to keep in DIR (default: all, or %d with --every)", defaultScheduleKeep))
 	f.StringVar(&s.dataDir, "data-dir", "", "read from the data directory `DIR` of a stopped node")
-	app.SetEnvVarName(f, "data-dir", "CONCH_SNAPSHOT_DATA_DIR") // CONCH_DATA_DIR may name the directory of a running node
 	f.StringVar(&s.cluster, "cluster", "conch", "`NAME` of the cluster that --data-dir belongs to")
+	app.DeclareVariables(f, "keep", "cluster")
 	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 		switch err := checkBackupLocation(args[0]); {
 		case err != nil:
@@ -97,6 +97,12 @@ index (see conch snapshot verify).`,
 			return app.UsageErrorf("--keep must be at least 1, got %d", s.keep)
 		case s.allCells && a.Global.Cell != app.DefaultCell:
 			return app.UsageErrorf("--all-cells saves the whole cluster, and cannot be used with --cell %s", app.Quote(a.Global.Cell))
+		}
+		// If the environment describes a schedule, single saves that a supervisor repeats would soon replace all older backups.
+		if app.IsFlagSet(c, "keep") && !app.IsOnCommandLine(c, "keep") {
+			if err := app.RejectVariable(a, c, "every"); err != nil {
+				return err
+			}
 		}
 		s.oneCell = app.IsOnCommandLine(c, "cell") && !s.allCells
 		if s.every > 0 {
@@ -160,7 +166,7 @@ func reportSaved(a *app.App, p *report.Printer, b backup.Backup) error {
 	}
 	err := p.BackupSaved(b)
 	if b.EarlierFile != "" {
-		app.Warn(a, "moved the earlier backup to %s: it may be from before a data loss, or of another cluster or cell; "+
+		app.Warn(a, "moved the earlier backup to %s: it may be from before a data loss, or of another cluster or other cells; "+
 			"restore or delete it by hand", b.EarlierFile)
 	}
 	if b.EarlierUnchecked {

@@ -42,7 +42,6 @@ available, such as over SSH, conch only prints the URL.`,
 		}),
 	}
 	c.Flags().BoolVar(&print, "print", false, "print the URL without opening a browser")
-	app.SetEnvVarName(c.Flags(), "print", "CONCH_UI_PRINT")
 	return c
 }
 

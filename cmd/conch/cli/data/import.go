@@ -54,6 +54,7 @@ interrupt the import. Before it exits, it copies the remaining changes.`,
 	f.BoolVar(&i.follow, "follow", false, "keep copying changes until interrupted")
 	f.BoolVar(&i.deleteExtra, "delete", false, "also delete all keys that etcd does not have, except keys owned by a session")
 	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and report keys that exceed the size limits")
+	app.DeclareVariables(f, "dry-run")
 	f.StringVar(&i.cacert, "from-cacert", "", "CA certificate `FILE` for verifying etcd")
 	f.StringVar(&i.cert, "from-cert", "", "client certificate `FILE` for etcd")
 	f.StringVar(&i.key, "from-key", "", "private key `FILE` for --from-cert")

@@ -49,6 +49,7 @@ then interrupt the import. Before it exits, it copies the remaining changes.`,
 	f.BoolVar(&i.follow, "follow", false, "keep copying changes until interrupted")
 	f.BoolVar(&i.deleteExtra, "delete", false, "also delete all znodes that ZooKeeper does not have, except ephemeral znodes")
 	f.BoolVar(&i.dryRun, "dry-run", false, "write nothing, and report znodes that exceed the size limits")
+	app.DeclareVariables(f, "dry-run")
 	f.StringVar(&i.cacert, "from-cacert", "", "CA certificate `FILE` for verifying ZooKeeper")
 	f.StringVar(&i.cert, "from-cert", "", "client certificate `FILE` for ZooKeeper")
 	f.StringVar(&i.key, "from-key", "", "private key `FILE` for --from-cert")

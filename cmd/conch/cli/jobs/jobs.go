@@ -107,5 +107,6 @@ ignores that job's own earlier failure.`,
 	}
 	c.Flags().BoolVar(&check, "check", false,
 		"exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
+	app.DeclareVariables(c.Flags(), "check")
 	return c
 }

@@ -71,6 +71,7 @@ exits with code 0. A second signal is forwarded to the commands.`,
 	f.IntVar(&o.maxRunning, "max-running", 0, "run at most `N` jobs at a time on this replica (default: no limit)")
 	f.Bool("quiet", false, "log no started, successful or skipped runs")
 	addPrefixOutputFlag(c)
+	app.DeclareAllVariables(f)
 	return c
 }
 

@@ -30,10 +30,10 @@ func jobEnvironment(a *app.App, job *crontab.Job) []string {
 	return entries
 }
 
-// processEnvironment is jobEnvironment with the variables that cron sets: SHELL, and LOGNAME if the user has a name.
+// processEnvironment is jobEnvironment with the job's input, and the variables that cron sets: SHELL, and LOGNAME if the user has a name.
 func processEnvironment(a *app.App, job *crontab.Job) []string {
 	withDefaults := *job
-	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell())
+	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell(), app.CronInputVariable+"="+job.Input)
 	if self, err := user.Current(); err == nil {
 		withDefaults.Variables = append(withDefaults.Variables, "LOGNAME="+self.Username)
 	}

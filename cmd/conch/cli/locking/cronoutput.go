@@ -9,8 +9,7 @@ import (
 
 const (
 	prefixOutputFlag = "prefix-output"
-	// cronPrefixOutputFlag is the hidden flag of conch once with which conch cron passes prefixOutputFlag on. The names differ, so
-	// that CONCH_PREFIX_OUTPUT sets only the flag of conch cron.
+	// cronPrefixOutputFlag is the hidden flag of conch once with which conch cron passes prefixOutputFlag on.
 	cronPrefixOutputFlag = "cron-prefix-output"
 )
 

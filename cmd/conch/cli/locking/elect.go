@@ -133,6 +133,7 @@ stop its work.`,
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if this candidate was not elected")
 	app.SetEnvVarName(f, "value", "CONCH_ELECT_VALUE")
 	app.SetEnvVarName(f, "shards", "CONCH_ELECT_SHARDS") // CMD gets CONCH_SHARDS, and may run conch elect itself.
+	app.DeclareAllVariables(f)
 	return c
 }
 

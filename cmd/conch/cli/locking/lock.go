@@ -112,6 +112,7 @@ before another machine tries the lock, and then runs twice.`,
 	r.addFlags(c, "lock")
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if the lock was not acquired")
 	f.SetInterspersed(true)
+	app.DeclareAllVariables(c.Flags())
 	return c
 }
 

@@ -104,6 +104,7 @@ To inspect or pause a job, use conch jobs.`,
 	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess,
 		"exit with code `N` if the job already ran in this period, or is paused")
 	f.BoolVar(&r.allowRun, "allow-run", false, "in a crontab of conch cron: let conch jobs run and the web UI start the job")
+	app.DeclareAllVariables(f, "join") // CONCH_JOIN belongs to conch serve.
 	r.addCronCallFlags(c)
 	return c
 }
@@ -157,6 +158,7 @@ conch jobs run NAME does the same from any machine.`,
 		RunE:    app.RunWithApp(r.run),
 	}
 	r.addLockFlags(c)
+	app.DeclareAllVariables(c.Flags())
 	return c
 }
 
@@ -216,6 +218,11 @@ func (r *onceOptions) check(a *app.App) error {
 	}
 	if err := r.checkRetries(a); err != nil {
 		return err
+	}
+	if !r.Manual { // Without --join, the next step of a chain would start before the job has ended.
+		if err := app.RejectVariable(a, a.Cmd, "join"); err != nil {
+			return err
+		}
 	}
 	if r.Join && !app.IsFlagSet(a.Cmd, "conflict-exit-code") {
 		r.SkippedExitCode = app.ExitNotAcquired // The next step of a chain must not follow a paused job.

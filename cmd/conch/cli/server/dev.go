@@ -70,6 +70,7 @@ The cluster keeps running when its terminal is closed. Stop it with SIGTERM.`,
 	f.StringVar(&r.logLevel, config.KeyLogLevel, "warn", "log `LEVEL`: debug, info, warn or error")
 	app.MarkAddresses(f, "listen", config.KeyAllowHost)
 	app.NormalizeWith(f, normalizeLogLevel, config.KeyLogLevel)
+	app.DeclareAllVariables(c.Flags())
 	return c
 }
 

@@ -55,6 +55,7 @@ func newCommand(o options, c *cobra.Command) *cobra.Command {
 	f.StringVar(&o.name, config.KeyName, "", "`NAME` of this node (default: the host that has an address of this machine)")
 	f.IntSliceVar(&o.ports, "ports", []int{defaultClientPort, defaultPeerPort}, "the `CLIENT,PEER` ports of all nodes")
 	c.RunE = app.RunWithApp(o.run)
+	app.DeclareAllVariables(f)
 	return c
 }
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -56,10 +55,6 @@ func parseHosts(args []string, ports []int) (*hostList, error) {
 			name, host = fmt.Sprint("n", i+1), arg
 		}
 		host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-		if _, err := certificates.ParseSecret(host); err == nil {
-			return nil, app.UsageErrorf("argument %d is a cluster secret, which others can read in the process list and in sudo's log: "+
-				"enter the secret at the prompt, or pass it on standard input", i+1)
-		}
 		if !config.IsHost(host) || net.ParseIP(host).IsUnspecified() {
 			return nil, app.UsageErrorf("argument %d must be a machine's IP address or DNS name, without a port: set ports with --ports", i+1)
 		}

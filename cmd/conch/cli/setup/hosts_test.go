@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
@@ -23,7 +22,6 @@ func TestHostListBecomesInitialClusterOrClearError(t *testing.T) {
 		"a=h1 a=h2":              "twice",
 		"h1 h1":                  "the same address",
 		"=h1":                    "name",
-		certificates.NewSecret(): "is a cluster secret",
 	} {
 		list, err := parseHosts(strings.Fields(args), defaultPorts)
 		got := fmt.Sprint(err)
