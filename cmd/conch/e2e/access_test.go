@@ -87,7 +87,8 @@ func TestAccessGivesPrintedURLItsRoleAndOtherURLsNothing(t *testing.T) {
 	n.expect(asNodeOwner, "conch access dave --role admin --under ''", 64, "must not be empty")
 	for args, want := range map[string]string{
 		"ann": "ann has the role reader;", "ann --role reader": "ann has the role reader;",
-		"ops/old": "ops/old has the role reader under ops;", "billing/app --under billing": "billing/app has the role client under billing;",
+		"ops/old":                     "ops/old has the role reader under ops;",
+		"billing/app --under billing": "billing/app has the role client under billing;",
 	} {
 		n.expect(asNodeOwner, "conch access "+args, 0, want)
 	}

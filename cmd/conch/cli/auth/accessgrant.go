@@ -129,7 +129,7 @@ func (r *accessRequest) flagsFor(g admin.RoleGrant) (flags string) {
 		flags = " --under " + shellcmd.Quote(path)
 	}
 	if r.lifetime != 0 {
-		flags += " --lifetime " + report.ExactDuration(r.lifetime)
+		flags += " --lifetime " + shellcmd.Quote(report.ExactDuration(r.lifetime))
 	}
 	return flags
 }
