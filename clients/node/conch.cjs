@@ -1078,9 +1078,8 @@ class Closing extends Task {
     this.#sessionID = session.sessionID;
     this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
-    // Below feature level 7, each lost lock has a delay of its own.
-    for (const name of how.needsRelease ? session.names.slice(0, how.isLost ? undefined : 1) : []) {
-      const body = { sequence: ++session.sequence, name, token: session.token, ended: true };
+    if (how.needsRelease) {
+      const body = { sequence: ++session.sequence, name: session.names[0], token: session.token, ended: true };
       this.#steps.push(session.operation === "acquire" ? ["release", body] : ["resign", { ...body, reason: how.reason }]);
     }
     this.#steps.push(["closeSession", { reason: how.isSessionOver ? lostReason : "" }]);
@@ -1738,7 +1737,7 @@ class WebSocket {
     this.isOpen = status === "101";
     if (this.isOpen) return;
     if (["502", "503", "504"].includes(status)) throw new Error(\`an HTTP proxy responds with \${status}, so it reaches no node\`);
-    const remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later";
+    const remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection)";
     throw new Error(\`HTTP responds with \${status} to GET /stream: \${remedy}\`);
   }
 
@@ -3468,12 +3467,6 @@ class Session extends Task {
     this.#isClaimed = true;
     if (!state.token || this.#isHeld || this.#hasEnded) return;
     this.#grant = state;
-    // A node ignores the fields that it does not know.
-    const ignored = ["atLeastMs", "atMostMs"].find((field) => this.claim[field] && !state[field]);
-    const unsupported = ignored ?? (this.claim.any && state.names?.length !== 1 ? "or" : undefined);
-    if (unsupported) {
-      return this.fail({ code: "NOT_ENABLED", message: \`the node does not support the option "\${unsupported}": upgrade all nodes\` });
-    }
     if (state.atMostMs) {
       // The time counts from sending the request, so the holder stops first. After a wait, a repeated request gets a fresh figure.
       if (time - this.#claimSentAt > state.atMostMs / 20 && !this.#hasRepeatedClaim) {

@@ -1319,7 +1319,7 @@ class _WebSocket:
         if status in ("502", "503", "504"):
             raise _UpgradeRefused(f"an HTTP proxy responds with {status}, so it reaches no node")
         if status != "101" or end < 0:
-            remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later"
+            remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection)"
             raise _UpgradeRefused(f"an HTTP server responds with {status}: {remedy}")
         del self._input[: end + 4]
         self.is_open = True
@@ -3524,10 +3524,6 @@ class _Session(_Task):
         if hold.token or "token" not in state:
             return
         fields, self._grant = hold.options.fields, state
-        ignored = [option for option in ("atLeastMs", "atMostMs") if option in fields and option not in state and not is_fresh]
-        if ignored or (fields.get("any") and len(state.get("names", ())) != 1):
-            self._fail(ConchError("NOT_ENABLED", f"the node has ignored {(ignored or ['any'])[0]!r} in the request: upgrade all nodes"))
-            return
         if "atMostMs" in fields:  # the time that is left counts from sending the request, so the holder stops first
             left, sent = state.get("atMostMs", 0) / 1000, self._sent if len(self.opening_links) == 1 or is_fresh else -math.inf
             hold.max_hold_deadline = sent + left
@@ -3941,14 +3937,13 @@ class _Hold(_HoldState):
             _Closing(self, session, steps, "", ends_claim=True).start()
 
     def _release(self, session: _Session) -> _Closing:
-        """Return the task that releases the hold. After a loss, its requests confirm that the work has stopped."""
+        """Return the task that releases the hold. After a loss, its request confirms that the work has stopped."""
         is_session_over = self._reasons["first"][0] == "SESSION_OVER"
         steps: List[_Request] = []
         # A session that its holder has given up may still live, and its interrupted work must not count as released.
         if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
             fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}
-            names = self.names if self._was_lost else [self.name]  # below feature level 7, each lost lock has a delay of its own
-            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": name}) for name in names]
+            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": self.name})]
         ends_claim = (not self._was_lost if steps else self._transferring) and not self._has_temporary_keys
         return _Closing(self, session, steps, _LOST if is_session_over else "", ends_claim)
 
@@ -4965,15 +4960,14 @@ def _whole_hour_zone(hours: int) -> str:
     return f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
 
 
-def _machine_zone_name(for_cron: bool) -> Optional[str]:
+def _machine_zone_name() -> Optional[str]:
     """Return the name of this machine's zone, if it has one."""
     variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
     source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
     if source in ("", "UTC0"):
         return "UTC"
     if not source.startswith("/"):
-        is_name = for_cron or Path(_ZONE_DIRECTORY, source).is_file()  # unlike IST-5:30 or PST; cron has no other choice
-        return _without_directory(source) if is_name else None
+        return _without_directory(source)
     names = [_without_directory(path.partition("zoneinfo/")[2]) for path in (source, os.path.realpath(source))]
     with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
         name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()
@@ -5018,11 +5012,11 @@ def _plan_fields(
         raise _invalid(name, "cron defines the whole schedule: remove every and at")
     else:
         fields["cron"] = cron
-    if zone is not None:
-        zone_name = _zone_name(name, zone)
-        fields.update(_offset_fields(name, fields, zone) if isinstance(zone, tzinfo) and not zone_name else {"tz": zone_name})
-    if cron is None and fields["everyMs"] <= _HOUR and not isinstance(zone, str):  # such periods ignore the time zone
-        fields["tz"] = "UTC"
+    zone_name = None if zone is None else _zone_name(name, zone)
+    if cron is None and not isinstance(zone, str):
+        fields["tz"] = _describe_offsets(zone) if fields["everyMs"] > _HOUR else "UTC"  # shorter periods ignore the time zone
+    elif zone is not None:
+        fields["tz"] = _require_zone_name(name, zone_name, f"the time zone {zone!r}")
     if grace is not None:
         if not 1 <= _seconds(grace) <= _MAX_EVERY / 1000:
             raise _invalid(name, f"grace must be between 1 s and 366 days, got {_seconds(grace)} s")
@@ -5053,16 +5047,11 @@ def _period_fields(name: str, every: _Duration, at: str) -> Dict[str, Any]:
     return {"everyMs": round(seconds * 1000), "atMs": int(found[1]) * _HOUR + int(found[2]) * 60_000}
 
 
-def _zone_rule_fields(name: str, every: Optional[_Duration], at: str, zone: _Zone) -> Dict[str, Any]:
-    """Return the fields that describe a period's zone by its offsets around the present, or none if the job needs no such fields.
+def _describe_offsets(zone: Optional[tzinfo]) -> str:
+    """Return the tz that describes a zone by its offsets around the present. None is the zone of this machine.
 
     The offsets are exact even if the zone has no name, or a name that means something else to the cluster.
     """
-    if every is None or isinstance(zone, str):
-        return {}
-    fields = _period_fields(name, every, at)
-    if fields["everyMs"] <= _HOUR:
-        return {}
     start = _wall_clock() // 1000 * 1000 - _OFFSETS_RANGE
     offset = _offset_millis(start, zone)
     numbers = [offset]
@@ -5071,7 +5060,7 @@ def _zone_rule_fields(name: str, every: Optional[_Duration], at: str, zone: _Zon
             change = _find_offset_change(after - _WEEK, after, zone)
             offset = _offset_millis(after, zone)
             numbers += [change, offset]
-    return {**fields, "tz": "offsets:" + ",".join(str(millis // 1000) for millis in numbers)}
+    return "offsets:" + ",".join(str(millis // 1000) for millis in numbers)
 
 
 def _offset_millis(t: int, zone: Optional[tzinfo]) -> int:
@@ -5087,27 +5076,15 @@ def _find_offset_change(before: int, after: int, zone: Optional[tzinfo]) -> int:
     return after
 
 
-def _machine_zone_fields(name: str, schedule: Mapping[str, Any]) -> Dict[str, Any]:
-    """Return the fields for this machine's time zone. It reads files, so it runs on a worker thread."""
-    zone_name = ("cron" in schedule and os.environ.get("CRON_TZ")) or _machine_zone_name("cron" in schedule)
-    return {"tz": zone_name} if zone_name else _offset_fields(name, schedule, None)
+def _default_cron_zone(name: str) -> str:
+    """Return the tz of a cron job whose caller has given no zone. It reads files, so it runs on a worker thread."""
+    return _require_zone_name(name, os.environ.get("CRON_TZ") or _machine_zone_name(), "this machine's time zone")
 
 
-def _offset_fields(name: str, schedule: Mapping[str, Any], zone: Optional[tzinfo]) -> Dict[str, Any]:
-    """Return the fields for a zone without a name, by its current offset from UTC. None is the zone of this machine.
-
-    The cluster has a zone for each whole hour. The rest of the offset moves atMs, which yields the same periods.
-    """
-    if "cron" in schedule:
-        subject = "this machine's time zone" if zone is None else f"the time zone {zone!r}"
+def _require_zone_name(name: str, zone_name: Optional[str], subject: str) -> str:
+    if not zone_name:
         raise _invalid(name, f"{subject} has no name, which cron needs: pass a name, such as zone='Europe/Rome'")
-    if schedule["everyMs"] <= _HOUR:
-        return {"tz": "UTC"}
-    hours, rest = divmod(_offset_millis(_wall_clock(), zone), _HOUR)
-    at = schedule["atMs"] - rest
-    if at < 0:
-        hours, at = hours + 1, at + _HOUR
-    return {"tz": _whole_hour_zone(hours), "atMs": at}
+    return zone_name
 
 
 # ---- _once.py ----
@@ -5187,12 +5164,11 @@ class _NothingToRun(Exception):
 class _JobCall:
     """One call of once: it acquires the job's lock, and carries out the plans of the cluster."""
 
-    def __init__(self, claim: _Claim, fields: Mapping[str, Any], zone_rules: Mapping[str, Any], retry: bool, blocking: bool) -> None:
+    def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
         self._claim, self._name, self._blocking = claim, claim.name, blocking
         self._engine = claim._lock.engines.current
         self._fields = {**fields, "name": claim.name, "retry": bool(retry)}
         self._fields.update({key: value for key, value in claim._lock.options.fields["labels"].items() if key in ("host", "user")})
-        self._zone_rules = zone_rules  # override the fields, unless a node has rejected them
         self._retry = retry or "attempts" in fields
         self._state = ""  # of the last plan that was carried out
         self._failure: Optional[BaseException] = None  # of this call's last attempt
@@ -5201,9 +5177,9 @@ class _JobCall:
     async def call(self, job: Callable[[Any, JobRun], Any]) -> _JobOutcome[Any]:
         _check_job(self._name, job)
         if "tz" not in self._fields:
-            find = functools.partial(_machine_zone_fields, self._name, self._fields)
+            find = functools.partial(_default_cron_zone, self._name)
             _workers().bind_loop()
-            self._fields.update(await _workers().files.submit(find).result(self._blocking))
+            self._fields["tz"] = await _workers().files.submit(find).result(self._blocking)
         result, wait, give_up_at = None, None, _now() + _outage_wait(self._fields)
         while result is None:
             self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
@@ -5296,22 +5272,13 @@ class _JobCall:
         """Request the next step, and write its record. end describes the run that has ended, if any."""
         fields = {**self._fields, **end, "token": hold.token if hold else 0, "state": self._state}
         for _ in range(_MAX_WRITE_ATTEMPTS):
-            plan = await self._request_plan(fields)
+            plan = await self._engine.call("planRun", fields, self._blocking, _PlanCall)
             if hold and "record" in plan:
                 if not await hold.put_if_unchanged(f"once/{self._name}", plan["record"], plan.get("modRevision", 0), self._blocking):
                     continue
             self._state = plan.get("state", "")
             return plan
         raise _conflict_error(self._name)
-
-    async def _request_plan(self, fields: Mapping[str, Any]) -> _Plan:
-        try:
-            return await self._engine.call("planRun", {**fields, **self._zone_rules}, self._blocking, _PlanCall)
-        except ConchError as e:
-            if not self._zone_rules or e.code != "INVALID_ARGUMENT":
-                raise
-        self._zone_rules = {}  # the nodes of the previous release accept only a zone's name
-        return await self._request_plan(fields)
 
 
 # ---- _subscription.py ----
@@ -5707,7 +5674,7 @@ class _BaseClient(Generic[_C]):
         # By the label once, conch once tells other calls of a job from ordinary waiters.
         labelled = _with_defaults(labels or {}, {"once": "cron" if cron else f"{fields['everyMs'] / 1000:.12g}s"})
         lock = self.lock(name, ttl=ttl, labels=labelled, lock_delay=lock_delay, at_most=at_most, cancel_on_loss=cancel_on_loss)
-        return _JobCall(lock, fields, _zone_rule_fields(name, every, at, zone), retry, blocking)
+        return _JobCall(lock, fields, retry, blocking)
 
     async def _get(self, key: str, blocking: bool) -> Optional[str]:
         _utf8(key)

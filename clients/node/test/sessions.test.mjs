@@ -42,18 +42,6 @@ test("the default lock delay extends the session, and only other delays are part
   }
 });
 
-test("a grant that ignores an option is withdrawn", async (t) => {
-  for (const options of [{ or: ["other"] }, { atLeastMs: 1_000 }, { atMostMs: 600_000 }]) {
-    const node = await startFakeNode(t);
-    const client = new Client(node.endpoint);
-    await client.lock("job", { ttlMs, ...options }, () => {});
-    node.handlers.acquire = ({ items }) => ({ token, names: items.map(({ name }) => name) });
-    const message = new RegExp(`does not support the option "${Object.keys(options)}"`);
-    await assert.rejects(client.lock("job", { ttlMs, ...options }, assert.fail), { code: "NOT_ENABLED", message });
-    assert.equal(node.sent("cancelClaim").length, 1);
-  }
-});
-
 test("NOT_ENABLED is retried only while the cluster starts", async (t) => {
   const notEnabled = { code: "NOT_ENABLED", message: "not yet", definite: true };
   const responses = [{ ...notEnabled, retryAfterMs: 1 }, grant(), notEnabled];

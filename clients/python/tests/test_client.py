@@ -211,18 +211,6 @@ def test_values_that_the_protocol_cannot_carry_are_rejected_without_a_request(re
     assert relay.operations.count("txn") == 2 and "campaign" not in relay.operations and relay.accepted == 1
 
 
-@pytest.mark.parametrize(
-    "options, field", [({"at_most": 600}, "atMostMs"), ({"at_least": 0.001}, "atLeastMs"), ({"or_": ["another"]}, "any")], ids=str
-)
-def test_an_option_that_the_node_ignores_is_an_error(relay, relayed, name, options, field):
-    with relayed.lock(name, **options):
-        pass
-    relay.on_request = lambda _, fields: fields.get("acquire", fields).pop(field, None)
-    with pytest.raises(conch.ConchError, match=f"ignored '{field}'.*NOT_ENABLED"):
-        relayed.lock(name, **options).acquire()
-    assert free(name)
-
-
 def test_a_cluster_that_is_starting_is_waited_for(relay, relayed, name):
     relay.reject("range", "NOT_ENABLED", times=2, retryAfterMs=1)
     assert relayed.get(name) is None

@@ -133,7 +133,7 @@ def test_invalid_options_do_not_use_up_the_period(name):
 
 def test_the_default_time_zone_is_that_of_the_machine(name, monkeypatch, tmp_path):
     def default():
-        return _schedule._machine_zone_fields(name, {"cron": YEARLY})["tz"]
+        return _schedule._default_cron_zone(name)
 
     monkeypatch.setenv("CRON_TZ", "Asia/Tokyo")
     monkeypatch.setenv("TZ", ":Europe/Rome")
@@ -146,9 +146,8 @@ def test_the_default_time_zone_is_that_of_the_machine(name, monkeypatch, tmp_pat
     monkeypatch.setattr(time, "timezone", -3600)
     zones.mkdir()
     (zones / "Poland").write_text("data of Poland")
-    for variable, zone_name in (":Poland", "Poland"), ("PST", None):
-        monkeypatch.setenv("TZ", variable)
-        assert _zone_name._machine_zone_name(for_cron=False) == zone_name
+    monkeypatch.setenv("TZ", ":Poland")
+    assert default() == "Poland"
     monkeypatch.delenv("TZ")
     local.symlink_to(zones / "Poland")
     assert default() == "Poland"

@@ -8,7 +8,6 @@ from datetime import datetime, timedelta, timezone, tzinfo
 
 import conch
 import pytest
-from conch import _client
 from support import TIMEOUT, break_lock, cli, free, python, raises
 
 YEAR = 366 * 86400
@@ -162,9 +161,3 @@ def test_a_period_ends_at_the_local_time_after_the_offset_has_changed(name):
     at = f"{(change - timedelta(hours=12)).astimezone(Changing()):%H:%M}"
     run = conch.once(name, lambda *_: None, every=86400, at=at, zone=Changing()).run
     assert run.end - run.begin == timedelta(hours=25)
-
-
-def test_a_node_that_rejects_offsets_gets_the_current_offset(name, monkeypatch):
-    monkeypatch.setattr(_client, "_zone_rule_fields", lambda *_: {"tz": "unknown to the node"})
-    run = conch.once(name, lambda *_: None, every=86400, at="02:30", zone=Unnamed()).run
-    assert f"{run.begin.astimezone(Unnamed()):%H:%M}" == "02:30"

@@ -13,7 +13,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testenv"
@@ -99,32 +98,22 @@ func runBehindHTTPProxies(t *testing.T, check func(conformanceRun, *testing.T)) 
 	}
 }
 
-// TestClientsNameRemediesIfHTTPProxyCannotCarryStream checks the error behind a proxy that drops the upgrade to a WebSocket, and behind
-// a proxy whose nodes have no WebSocket.
-func TestClientsNameRemediesIfHTTPProxyCannotCarryStream(t *testing.T) {
+// TestClientsNameRemedyIfHTTPProxyCannotCarryStream checks the error behind a proxy that drops the upgrade to a WebSocket.
+func TestClientsNameRemedyIfHTTPProxyCannotCarryStream(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx, and waits for calls to time out")
 	programs.Require(t, "nginx")
 	testenv.RequireIdle(t, "the clients have the default timeout")
-	older, err := cluster.New(cluster.Config{Binary: released.Version("1.6.0").NeedProgram(t), Dir: t.TempDir(), Nodes: 1})
-	must(t, err)
-	closeAtCleanup(t, older)
-	startAll(t, older)
 	clients := filepath.Join(repository, "clients")
 	available := availableDrivers(t, pythonAndNodeDrivers(), clients)
-	for name, address := range map[string]string{
-		"default site": newNginx("location / { proxy_pass http://conch; }").start(t, startCluster(t)),
-		"older nodes":  documentedNginx(t).start(t, older),
-	} {
-		for _, d := range available {
-			t.Run(name+"/"+d.client, func(t *testing.T) {
-				p := startDriverProcess(t, []string{address}, clients, d.client, d.command, d.env)
-				p.mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "ConchError UNAVAILABLE")
-				message := p.call(t, "a", driverCall{"do": "rejection"})
-				if !strings.Contains(message, "WebSocket") || !strings.Contains(message, "1.7") {
-					t.Errorf("the error is %q, want it to name WebSockets and version 1.7", message)
-				}
-			})
-		}
+	address := newNginx("location / { proxy_pass http://conch; }").start(t, startCluster(t))
+	for _, d := range available {
+		t.Run(d.client, func(t *testing.T) {
+			p := startDriverProcess(t, []string{address}, clients, d.client, d.command, d.env)
+			p.mustCall(t, "a", driverCall{"do": "lock", "name": d.client}, "ConchError UNAVAILABLE")
+			if message := p.call(t, "a", driverCall{"do": "rejection"}); !strings.Contains(message, "WebSocket") {
+				t.Errorf("the error is %q, want it to name WebSockets", message)
+			}
+		})
 	}
 }
 

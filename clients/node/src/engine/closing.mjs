@@ -46,9 +46,8 @@ export class Closing extends Task {
     this.#sessionID = session.sessionID;
     this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
-    // Below feature level 7, each lost lock has a delay of its own.
-    for (const name of how.needsRelease ? session.names.slice(0, how.isLost ? undefined : 1) : []) {
-      const body = { sequence: ++session.sequence, name, token: session.token, ended: true };
+    if (how.needsRelease) {
+      const body = { sequence: ++session.sequence, name: session.names[0], token: session.token, ended: true };
       this.#steps.push(session.operation === "acquire" ? ["release", body] : ["resign", { ...body, reason: how.reason }]);
     }
     this.#steps.push(["closeSession", { reason: how.isSessionOver ? lostReason : "" }]);

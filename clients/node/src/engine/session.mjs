@@ -315,12 +315,6 @@ export class Session extends Task {
     this.#isClaimed = true;
     if (!state.token || this.#isHeld || this.#hasEnded) return;
     this.#grant = state;
-    // A node ignores the fields that it does not know.
-    const ignored = ["atLeastMs", "atMostMs"].find((field) => this.claim[field] && !state[field]);
-    const unsupported = ignored ?? (this.claim.any && state.names?.length !== 1 ? "or" : undefined);
-    if (unsupported) {
-      return this.fail({ code: "NOT_ENABLED", message: `the node does not support the option "${unsupported}": upgrade all nodes` });
-    }
     if (state.atMostMs) {
       // The time counts from sending the request, so the holder stops first. After a wait, a repeated request gets a fresh figure.
       if (time - this.#claimSentAt > state.atMostMs / 20 && !this.#hasRepeatedClaim) {

@@ -67,7 +67,7 @@ export class WebSocket {
     this.isOpen = status === "101";
     if (this.isOpen) return;
     if (["502", "503", "504"].includes(status)) throw new Error(`an HTTP proxy responds with ${status}, so it reaches no node`);
-    const remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later";
+    const remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection)";
     throw new Error(`HTTP responds with ${status} to GET /stream: ${remedy}`);
   }
 

@@ -245,14 +245,13 @@ class _Hold(_HoldState):
             _Closing(self, session, steps, "", ends_claim=True).start()
 
     def _release(self, session: _Session) -> _Closing:
-        """Return the task that releases the hold. After a loss, its requests confirm that the work has stopped."""
+        """Return the task that releases the hold. After a loss, its request confirms that the work has stopped."""
         is_session_over = self._reasons["first"][0] == "SESSION_OVER"
         steps: List[_Request] = []
         # A session that its holder has given up may still live, and its interrupted work must not count as released.
         if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
             fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}
-            names = self.names if self._was_lost else [self.name]  # below feature level 7, each lost lock has a delay of its own
-            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": name}) for name in names]
+            steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": self.name})]
         ends_claim = (not self._was_lost if steps else self._transferring) and not self._has_temporary_keys
         return _Closing(self, session, steps, _LOST if is_session_over else "", ends_claim)
 

@@ -296,10 +296,6 @@ class _Session(_Task):
         if hold.token or "token" not in state:
             return
         fields, self._grant = hold.options.fields, state
-        ignored = [option for option in ("atLeastMs", "atMostMs") if option in fields and option not in state and not is_fresh]
-        if ignored or (fields.get("any") and len(state.get("names", ())) != 1):
-            self._fail(ConchError("NOT_ENABLED", f"the node has ignored {(ignored or ['any'])[0]!r} in the request: upgrade all nodes"))
-            return
         if "atMostMs" in fields:  # the time that is left counts from sending the request, so the holder stops first
             left, sent = state.get("atMostMs", 0) / 1000, self._sent if len(self.opening_links) == 1 or is_fresh else -math.inf
             hold.max_hold_deadline = sent + left

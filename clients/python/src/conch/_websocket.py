@@ -72,7 +72,7 @@ class _WebSocket:
         if status in ("502", "503", "504"):
             raise _UpgradeRefused(f"an HTTP proxy responds with {status}, so it reaches no node")
         if status != "101" or end < 0:
-            remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection), and the nodes must have version 1.7 or later"
+            remedy = "a proxy must pass on WebSockets (the headers Upgrade and Connection)"
             raise _UpgradeRefused(f"an HTTP server responds with {status}: {remedy}")
         del self._input[: end + 4]
         self.is_open = True

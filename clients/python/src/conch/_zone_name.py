@@ -33,15 +33,14 @@ def _whole_hour_zone(hours: int) -> str:
     return f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
 
 
-def _machine_zone_name(for_cron: bool) -> Optional[str]:
+def _machine_zone_name() -> Optional[str]:
     """Return the name of this machine's zone, if it has one."""
     variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
     source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
     if source in ("", "UTC0"):
         return "UTC"
     if not source.startswith("/"):
-        is_name = for_cron or Path(_ZONE_DIRECTORY, source).is_file()  # unlike IST-5:30 or PST; cron has no other choice
-        return _without_directory(source) if is_name else None
+        return _without_directory(source)
     names = [_without_directory(path.partition("zoneinfo/")[2]) for path in (source, os.path.realpath(source))]
     with contextlib.suppress(OSError, ValueError):  # in a container, the data is often a copy, and the name may be stale
         name = Path(_ZONE_NAME_FILE).read_text(encoding="ascii").strip()

@@ -35,7 +35,7 @@ final class Connection {
   /** What the worst supported link achieves in a bad case. */
   private static final int SLOW_LINK_BYTES_PER_SECOND = 400 << 10;
   private static final long PROBE_PAUSE_MILLIS = 250;
-  /** A node serves the handshake of a standby last, and closes a standby first. Nodes before version 1.6 ignore the second name. */
+  /** A node serves the handshake of a standby last, and closes a standby first. */
   private static final List<String> STANDBY_PROTOCOLS = List.of("http/1.1", "conch-standby");
   private static final long HELLO_ID = 1;
   private static final long PROBE_ID = 2;

@@ -51,17 +51,14 @@ final class Release {
       withdraw();
     } else if (!claim.needsRelease) {
       closeSession(false);
-    } else if (wasLost) {
-      reportStopped(0);
     } else {
-      claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(0)), response -> closeSession(true),
-          error -> closeSession(false));
+      claim.session.write(this::releaseRequest, response -> closeSession(!wasLost), error -> closeSession(false));
     }
   }
 
   /** Confirms the holder's stop after the cluster has ended the session, whose lock keeps its place until then. */
   void confirmWithoutSession(Runnable onDone) {
-    claim.session.writeAfterEnd(sequence -> releaseRequest(sequence, claim.names().get(0)), onDone);
+    claim.session.writeAfterEnd(this::releaseRequest, onDone);
   }
 
   /** Cancels a claim that the caller never used. Unlike the end of the session, that starts no lock delay and no minimum hold time. */
@@ -76,19 +73,10 @@ final class Release {
         response -> closeSession(false), error -> closeSession(false));
   }
 
-  /** Reports for each name that the work under a lost lock has stopped, which ends the lock delay. */
-  private void reportStopped(int index) {
-    if (index == claim.names().size()) {
-      closeSession(false);
-      return;
-    }
-    claim.session.write(sequence -> releaseRequest(sequence, claim.names().get(index)),
-        response -> reportStopped(index + 1), error -> reportStopped(index + 1));
-  }
-
   /** The request also confirms the stop if the lock was lost, perhaps while the request was in flight. */
-  private Request.Builder releaseRequest(long sequence, String name) {
+  private Request.Builder releaseRequest(long sequence) {
     Session session = claim.session;
+    String name = claim.names().get(0);
     if (claim.spec.isElection()) {
       return Request.newBuilder().setResign(ResignRequest.newBuilder()
           .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())
