@@ -38,9 +38,9 @@ func TestLeaderRaisesOldCellWithItsFirstEntry(t *testing.T) {
 	}
 }
 
-// TestNewClusterBeginsAtHighestAllowedLevel checks that the first entry waits for no reports, and starts the counters from level 7 on.
+// TestNewClusterBeginsAtHighestAllowedLevel checks that the first entry waits for no reports, and starts the counters.
 func TestNewClusterBeginsAtHighestAllowedLevel(t *testing.T) {
-	for _, limit := range []machine.Level{machine.Writable, machine.Newest} {
+	for limit := machine.Writable; limit <= machine.Newest; limit++ {
 		c := newEmptyCluster(t, 3, func(cfg *Config) {
 			cfg.MaxLevel, cfg.CountersFromClock = limit, true
 			cfg.RaiseFloor = func(machine.Level) {}
@@ -53,17 +53,18 @@ func TestNewClusterBeginsAtHighestAllowedLevel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Level != limit || h.StartsCounters != (limit >= 7) {
-			t.Errorf("the first entry has the header %+v, want level %d, and the counters' start only from level 7 on", h, limit)
+		if h.Level != limit || !h.StartsCounters {
+			t.Errorf("the first entry has the header %+v, want level %d and the counters' start", h, limit)
 		}
 	}
 }
 
-// TestFollowerHoldsRequestsUntilOldCellIsRaised checks that no command reaches a leader that may still write a lower level.
-func TestFollowerHoldsRequestsUntilOldCellIsRaised(t *testing.T) {
-	c := newClusterAtLevel(t, machine.Writable-1)
+// TestFollowerHoldsRequestUntilOldCellHasItsLevel checks that no command reaches a leader that may still write a level without the
+// command's fields.
+func TestFollowerHoldsRequestUntilOldCellHasItsLevel(t *testing.T) {
+	c := newClusterAtLevel(t, 4)
 	c.electLeader(1)
-	a := c.submitOp(2, openSession(1, 1000))
+	a := c.submitOp(2, &machine.Configure{ZooKeeperAddresses: 1})
 	c.cells[2].Tick(c.now)
 	if sent := c.cells[2].undelivered; len(sent) != 0 {
 		t.Fatalf("the follower sent the messages %v, want none", sent)
@@ -72,6 +73,19 @@ func TestFollowerHoldsRequestsUntilOldCellIsRaised(t *testing.T) {
 	expectOutcome(t, a, "waits")
 	c.runRound(1, 0)
 	expectOutcome(t, a, "ok")
+}
+
+// TestFollowerOfOldCellForwardsKeepAlivesAndOlderRequests checks that clients keep working while a leader of the previous release
+// stays at a lower level.
+func TestFollowerOfOldCellForwardsKeepAlivesAndOlderRequests(t *testing.T) {
+	c := newClusterAtLevel(t, machine.Writable-1)
+	c.electLeader(1)
+	c.submitOp(2, openSession(1, 1000))
+	c.cells[2].RecordKeepAlive(1, 1)
+	c.cells[2].Tick(c.now)
+	if sent := c.cells[2].undelivered; len(sent) != 2 {
+		t.Errorf("the follower sent the messages %v, want the request and the keep-alive", sent)
+	}
 }
 
 // nextLevel is a feature level that the nodes of an upgradingCluster claim to support. No machine can apply it.

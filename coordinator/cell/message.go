@@ -23,8 +23,7 @@ const (
 // outboxFlushBytes is the size at which buffered commands are sent without waiting for Flush.
 const outboxFlushBytes = 1 << 20
 
-// encodeKeepAlives encodes a keep-alive message. Its last byte says whether clients are waiting for the acknowledgement; older
-// binaries neither send nor read that byte.
+// encodeKeepAlives encodes a keep-alive message. Its last byte says whether clients are waiting for the acknowledgement.
 func encodeKeepAlives(keepAlives map[sessions.ID]uint64, urgent bool) []byte {
 	ids := make([]sessions.ID, 0, len(keepAlives))
 	for id := range keepAlives {
@@ -68,7 +67,7 @@ func (c *Cell) Receive(from raftnode.NodeID, payload []byte) {
 			}
 			c.RecordKeepAlive(id, n)
 		}
-		if r.Len() > 0 && r.Bool() {
+		if r.Bool() {
 			c.ExpediteKeepAlives()
 		}
 	case messageRejected:

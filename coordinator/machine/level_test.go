@@ -58,10 +58,10 @@ var closedKinds = [closedLevel + 1][]Op{
 }
 
 // closedTables lists all row tables of each closed level that this binary writes.
-var closedTables = [closedLevel + 1]string{6: "abcdelmnoqstuwz", 7: "abcdelmnoqstuwxz"}
+var closedTables = [closedLevel + 1]string{7: "abcdelmnoqstuwxz"}
 
 // closedRules has the highest rules number of each closed level that this binary writes.
-var closedRules = [closedLevel + 1]rulesNumber{6: 2, 7: 3}
+var closedRules = [closedLevel + 1]rulesNumber{7: 3}
 
 // openLevel is the level to which new data belongs. Newest reaches it with the first such addition.
 const openLevel = closedLevel + 1

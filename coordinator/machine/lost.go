@@ -155,16 +155,3 @@ func (m *Machine) stillStoppingReply(lost *locks.LostGrant) Reply {
 	return errorReply(TokenMismatch, fmt.Errorf("token %d has ended, and its holder may still be running for %d ms: %s",
 		lost.Token, (lost.Until()-m.now+sessions.Millisecond-1)/sessions.Millisecond, advice))
 }
-
-// DropForce clears the Force flag of an EndSession or Resign for a cell below level 7, where every intervention is forced.
-func DropForce(op Op, l Level) {
-	if l >= lostGrantLevel {
-		return
-	}
-	switch o := op.(type) {
-	case *EndSession:
-		o.Force = false
-	case *Resign:
-		o.Force = false
-	}
-}

@@ -13,11 +13,11 @@ import (
 // holder for its own work, although the lock, the session and the token are the same in both cells.
 func TestLockLossDoesNotStopCommandUnderSameLockNameInOtherCell(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster with two cells")
-	// Below feature level 7, every new cell counts from 1.
-	c := startServer(t, "serve", "--name", "n1", "--data-dir", t.TempDir(), "--max-level", "6",
+	c := startServer(t, "serve", "--name", "n1", "--data-dir", t.TempDir(),
 		"--listen-client", "127.0.0.1:0", "--listen-peer", fmt.Sprint("127.0.0.1:", freePort(t)))
-	c.mustRun("cells", "create", "a")
-	c.mustRun("cells", "create", "b")
+	const firstToken = "900000000000000" // This exceeds the start that a cell would take from the clock.
+	c.mustRun("cells", "create", "a", "--above", firstToken)
+	c.mustRun("cells", "create", "b", "--above", firstToken)
 	loser, other := c.holdLock("x", "--cell", "a"), c.holdLock("x", "--cell", "b")
 	for _, name := range []string{"CONCH_SESSION", "CONCH_TOKEN"} {
 		if loser.commandEnv(name) != other.commandEnv(name) {

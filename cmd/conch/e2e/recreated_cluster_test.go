@@ -3,31 +3,38 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
-	"os"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/inproc"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestHolderLosesLockOnReconnectingToRecreatedCluster deletes all data while a holder is briefly disconnected. The node bootstraps a new
-// cluster at the same address, which at level 6 reissues the holder's session ID and token. When the holder reconnects, it must
-// stop before another client acquires the lock, and must not affect the new owner of its session ID.
+// cluster at the same address, and reissues the holder's session ID and token, because its counters do not start from the clock.
+// When the holder reconnects, it must stop before another client acquires the lock, and must not affect the new owner of its
+// session ID.
 func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--max-level=6"}})
+	ports, err := cluster.FreePorts(1)
 	must(t, err)
-	closeAtCleanup(t, c)
-	startAll(t, c)
+	endpoints := []string{fmt.Sprint("127.0.0.1:", ports[0])}
+	bootstrap := func() *inproc.Node {
+		configs := inproc.Configs(t, 1)
+		configs[0].ListenClient = endpoints[0]
+		return inproc.Cluster(t, configs)[0]
+	}
+	node := bootstrap()
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
-		Endpoints: c.Endpoints(), DialTimeout: testenv.Timeout, SilenceTimeout: testenv.Timeout,
+		Endpoints: endpoints, DialTimeout: testenv.Timeout, SilenceTimeout: testenv.Timeout,
 		Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
 			if away.Load() {
 				return nil, errors.New("the holder is disconnected")
@@ -75,16 +82,11 @@ func TestHolderLosesLockOnReconnectingToRecreatedCluster(t *testing.T) {
 
 	// 1. The cluster is recreated, and reaches the same revision as the old cluster.
 	away.Store(true)
-	if err := c.KillAll(); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range c.Nodes() {
-		if err := os.RemoveAll(n.Data); err != nil {
-			t.Fatal(err)
-		}
-	}
-	startAll(t, c)
-	others := dialCluster(t, c)
+	must(t, node.Close())
+	bootstrap()
+	others, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: endpoints, DialTimeout: testenv.Timeout, SilenceTimeout: testenv.Timeout})
+	must(t, err)
+	defer others.Close()
 	for range 10 {
 		put(others)
 	}
