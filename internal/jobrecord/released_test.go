@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"reflect"
 	"testing"
 	"time"
 )
@@ -114,5 +115,43 @@ func TestAlertingStatesOfVersion150KeepTheirNames(t *testing.T) {
 		if got := state.String(); got != want {
 			t.Errorf("the state %d has the name %q, want %q", state, got, want)
 		}
+	}
+}
+
+// The binary of version 1.7.0 wrote this record, after three runs in one period, and with a replica whose line has --timeout.
+func TestRecordOfVersion170KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	r := parseReleasedRecord(t, "1.7.0")
+	earlier := EarlierRuns(r.Last())
+	if len(earlier) != 2 {
+		t.Fatalf("the earlier runs are %+v, want 2", earlier)
+	}
+	if got, want := earlier[1].StoppedBy+": "+earlier[1].StopReason, "root@web1: it hangs"; got != want {
+		t.Errorf("the second run was stopped by %q, want %q", got, want)
+	}
+	if !WasListed(&r) {
+		t.Error("WasListed = false, want true for a job that has had a listed replica")
+	}
+	if got, want := r.notes.Rejected, "--timeout does not limit a job"; got == nil || got.Cause != want {
+		t.Errorf("the rejection is %+v, want the cause %q", got, want)
+	}
+}
+
+// A replica of version 1.7.0 wrote this listing when it was stopped.
+func TestListingOfVersion170KeepsItsKeyAndFields(t *testing.T) {
+	if got, want := ListingPrefix("team/report"), "team/conch-replicas/"; got != want {
+		t.Errorf("ListingPrefix = %q, want %q", got, want)
+	}
+	stored, err := os.ReadFile("testdata/listing-1.7.0.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := &Listing{
+		Host: "web1", PID: 30166,
+		Started: time.Date(2027, time.January, 5, 16, 8, 13, 296e6, time.UTC),
+		Stopped: time.Date(2027, time.January, 5, 16, 8, 17, 263e6, time.UTC),
+		Jobs:    map[string]ListedLine{"report": {Hash: "a6ef", SinceMillis: 1799165293297, AllowsRun: true}},
+	}
+	if got := ParseListing(stored, 1); !reflect.DeepEqual(got, want) {
+		t.Errorf("ParseListing = %+v, want %+v", got, want)
 	}
 }

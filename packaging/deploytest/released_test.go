@@ -24,6 +24,7 @@ var customChartValues = map[string]string{
 	"nodes": `
 image: example/conch:custom
 imagePullSecrets: [{name: login}]
+insecure: true
 replicas: 5
 minReadySeconds: 20
 zones: {enabled: true, leader: east}
@@ -47,16 +48,20 @@ podMonitor: {enabled: true, labels: {release: prometheus}}
 	"TLS and backups on a volume": `
 fullnameOverride: renamed
 tls: {secretName: certificates}
+metrics: {enabled: true}
 backup: {every: 1h, keep: 12, storage: 9Gi, secretName: backup-token}
 `,
 	"restore from S3": `
+secretName: cluster-secret
 replicas: 1
 maintenance: true
-backup: {every: 2h, url: "s3://backups/conch/", env: [{name: AWS_REGION, value: east}]}
+backup: {every: 2h, secretName: backup-url, url: "s3://backups/conch/", env: [{name: AWS_REGION, value: east}]}
 `,
 	"backups and a restore with a role and a private CA": `
+secretName: cluster-secret
 maintenance: true
-backup: {every: 2h, url: "s3://backups/conch/", caSecretName: store-ca, serviceAccount: {create: true, annotations: {role: backups}}}
+backup: {every: 2h, secretName: backup-url, url: "s3://backups/conch/", caSecretName: store-ca,
+  serviceAccount: {create: true, annotations: {role: backups}}}
 `,
 }
 
@@ -86,7 +91,8 @@ const chartContainer = "StatefulSet/locks.spec.template.spec.containers[locks]"
 func TestChartUpgradesInstallationsOfReleasedChart(t *testing.T) {
 	old := filepath.Join(released.Newest().NeedSource(t), "packaging", "files", "chart")
 	programs.Require(t, "helm")
-	oldDefault := renderFields(t, old)
+	const withSecret = "secretName=conch" // The chart needs a choice of how it is secured.
+	oldDefault := renderFields(t, old, "--set", withSecret)
 
 	// With --reuse-values, the defaults of the installed chart replace today's defaults, so newer values are absent.
 	reusing := t.TempDir()
@@ -96,21 +102,16 @@ func TestChartUpgradesInstallationsOfReleasedChart(t *testing.T) {
 
 	for upgrade, chart := range upgrades {
 		t.Run("defaults/"+upgrade, func(t *testing.T) {
-			checkStableFields(t, "locks", oldDefault, renderFields(t, chart, "--set", "insecure=true"))
+			checkStableFields(t, "locks", oldDefault, renderFields(t, chart, "--set", withSecret))
 		})
 	}
 	for installation, values := range parseCustomValues(t, old) {
 		file := writeValues(t, values)
 		oldCustom := renderFields(t, old, "--values", file)
 		name, _ := values["fullnameOverride"].(string)
-		upgradeStep := "metrics.enabled=true"
-		if values["tls"] == nil && values["scheme"] == nil {
-			upgradeStep = "insecure=true"
-		}
-		flags := []string{"--values", file, "--set", upgradeStep}
 		for upgrade, chart := range upgrades {
 			t.Run(installation+"/"+upgrade, func(t *testing.T) {
-				current := renderFields(t, chart, flags...)
+				current := renderFields(t, chart, "--values", file)
 				checkStableFields(t, cmp.Or(name, "locks"), oldCustom, current)
 				checkSameEffect(t, oldDefault, oldCustom, current)
 			})

@@ -45,14 +45,26 @@ kubectl create secret generic client-files --from-file app.token --from-file ca.
 	return startHolders(t, k, viaService, withCA, withAccessToken)
 }
 
-func TestUpgradeOfSecureClusterKeepsLocksAndMetrics(t *testing.T) {
+func TestUpgradeOfClusterWithSecretKeepsLocks(t *testing.T) {
 	k := startWithRelease(t)
-	installWithCertificate(t, k, releasedChart+" --set tls.secretName=conch-tls")
+	k.createNamespace(t)
+	k.run(t, createSecret+"helm install conch --wait --set secretName=conch "+releasedChart)
+	h := startHolders(t, k, withNewURL)
+
+	k.run(t, upgradeToToday+"--wait")
+	k.expect(t, showImages, "conch conch conch.")
+	h.checkUndisturbed(t)
+	checkInstallation(t, k)
+}
+
+func TestUpgradeOfClusterWithCertificateKeepsLocksAndMetrics(t *testing.T) {
+	k := startWithRelease(t)
+	installWithCertificate(t, k, releasedChart+" --set tls.secretName=conch-tls,metrics.enabled=true")
 	h := enableAuthentication(t, k)
 
 	const rename = "! " + upgrade + "--set fullnameOverride=other"
 	k.expect(t, rename, "cannot rename the StatefulSet conch")
-	k.run(t, upgradeToToday+"--set metrics.enabled=true --wait")
+	k.run(t, upgradeToToday+"--wait")
 	k.expect(t, showImages, "conch conch conch.")
 	h.checkUndisturbed(t)
 	k.expect(t, rename, "cannot rename the StatefulSet conch")
@@ -60,23 +72,13 @@ func TestUpgradeOfSecureClusterKeepsLocksAndMetrics(t *testing.T) {
 	k.expect(t, `curl -sS "$(kubectl get pod conch-0 -o 'jsonpath={.status.podIP}'):7854/metrics"`, "conch_raft_has_leader")
 }
 
-func TestUpgradeOfOpenClusterStopsUntilInsecureIsSet(t *testing.T) {
+func TestUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 	k := startWithRelease(t)
 	k.createNamespace(t)
-	k.run(t, "helm install conch --wait "+releasedChart)
+	k.run(t, "helm install conch --wait --set insecure=true "+releasedChart)
 	h := startHolders(t, k, viaService)
 
-	k.expect(t, "! "+upgradeToToday, "pass --set insecure=true")
-	k.expect(t, showImages, "conch:old conch:old conch:old.")
-
-	// The new image also reaches pods without the new chart, as with the plain manifest.
-	k.run(t, `helm upgrade conch "$OLD_CHART" --reuse-values --set image=conch`)
-	k.await(t, "kubectl get pod conch-2 -o 'jsonpath={..lastState.terminated.exitCode}' | grep -x 64")
-	k.await(t, "kubectl logs conch-2 | grep -e --insecure")
-	h.checkUndisturbed(t)
-	k.expect(t, showImages, "conch:old conch:old conch.")
-
-	k.run(t, upgradeToToday+"--set insecure=true --wait")
+	k.run(t, upgradeToToday+"--wait")
 	k.expect(t, showImages, "conch conch conch.")
 	h.checkUndisturbed(t)
 
@@ -100,17 +102,12 @@ func secureOpenCluster(t *testing.T, k *kubernetes, h *holders) {
 	checkInstallation(t, k)
 }
 
-// TestUpgradeWithoutAuthenticationStopsAtFirstPod has TLS, so the chart renders and the node starts, but the pod is not ready.
-func TestUpgradeWithoutAuthenticationStopsAtFirstPod(t *testing.T) {
+// TestUpgradeFromCertificateInEnvKeepsPeerAddresses moves a certificate to tls.secretName during the upgrade.
+func TestUpgradeFromCertificateInEnvKeepsPeerAddresses(t *testing.T) {
 	k := startWithRelease(t)
-	installWithCertificate(t, k, releasedChart+" --wait -f packaging/kubetest/testdata/old-values.yaml")
+	installWithCertificate(t, k, releasedChart+" --wait --set insecure=true -f packaging/kubetest/testdata/old-values.yaml")
 	k.run(t, "kubectl create secret generic client-files --from-file ca.crt")
 	h := startHolders(t, k, viaService, withCA)
-
-	k.run(t, "! "+upgradeToToday+"--wait --timeout 45s")
-	k.await(t, `curl -sk "https://$(kubectl get pod conch-2 -o 'jsonpath={.status.podIP}'):7654/readyz" >reason; grep -e --insecure reason`)
-	k.expect(t, showImages, "conch:old conch:old conch.")
-	h.checkUndisturbed(t)
 
 	k.run(t, `helm upgrade conch "$CHART" --set tls.secretName=conch-tls,insecure=true --wait`)
 	k.expect(t, showImages, "conch conch conch.")

@@ -20,6 +20,7 @@ func (s situations) noteOutput(ops []machine.Op, last uint64, out machine.Output
 			s.noteLevel4(ops[i], r.Reply)
 			s.noteLevel5(ops[i], r.Reply)
 			s.noteLevel6(ops[i], r.Reply)
+			s.noteLevel7(ops[i], r.Reply)
 		}
 		s[fmt.Sprint("code ", r.Reply.Code)]++
 	}

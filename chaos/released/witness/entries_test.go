@@ -117,6 +117,7 @@ func (w *entryGenerator) nextHeader() machine.Header {
 	if w.level >= 5 {
 		w.enableLevel5Rules(&h)
 	}
+	h.StartsCounters = w.level >= 7 && w.oneIn(10) // The flag must have no effect after a cell's first entry.
 	if w.oneIn(3) {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
@@ -135,6 +136,8 @@ func (w *entryGenerator) nextOp() machine.Op {
 	}
 	var op machine.Op
 	switch {
+	case (w.level >= 7 && w.oneIn(8)) || (w.target >= 7 && w.oneIn(200)):
+		op = w.level7Op()
 	case (w.level >= 6 && w.oneIn(8)) || (w.target >= 6 && w.oneIn(200)):
 		op = w.level6Op()
 	case (w.level >= 5 && w.oneIn(4)) || (w.target >= 5 && w.oneIn(100)):

@@ -51,6 +51,10 @@ func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 			if level >= 6 {
 				met.checkLevel6(t)
 			}
+			if level >= 7 {
+				met.checkLevel7(t)
+				compareCountersOfNewCell(t, machine.Level(level))
+			}
 		})
 	}
 }
@@ -73,6 +77,7 @@ func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 		{"8040c79", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
 		{"8040c79", "coordinator/machine/campaign.go", "note.Unhealthy = true", "note.Unhealthy = false"},
 		{"eb2501f", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
+		{"c842b2f0", "coordinator/machine/lost.go", "t.SkipDeadlines(at, []*locks.LostGrant{lost})", "t.ConfirmStop(at, lost)"},
 	} {
 		t.Run(x.release+"/"+path.Base(x.file), func(t *testing.T) {
 			source := released.NeedMachines(t, released.All)

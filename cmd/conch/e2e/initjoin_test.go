@@ -27,17 +27,19 @@ type foregroundNodes struct {
 	t     *testing.T
 	dir   string
 	ports []int
+	// program is the binary of the nodes that start from now on.
+	program string
 }
 
 func newForegroundNodes(t *testing.T) *foregroundNodes {
 	ports, err := cluster.FreePorts(2)
 	must(t, err)
-	return &foregroundNodes{t, t.TempDir(), ports}
+	return &foregroundNodes{t, t.TempDir(), ports, binary}
 }
 
 func (f *foregroundNodes) command(ctx context.Context, verb, machine, name, secret string, hosts []string) *exec.Cmd {
 	args := []string{verb, "--dir", machine, "--name", name, "--ports", fmt.Sprintf("%d,%d", f.ports[0], f.ports[1])}
-	cmd := exec.CommandContext(ctx, binary, slices.Concat(args, hosts)...)
+	cmd := exec.CommandContext(ctx, f.program, slices.Concat(args, hosts)...)
 	cmd.Dir, cmd.Stdin, cmd.SysProcAttr = f.dir, strings.NewReader(secret), cluster.ProcessAttributes()
 	return cmd
 }
@@ -83,6 +85,7 @@ func (f *foregroundNodes) on(machine string, args ...string) (out string) {
 
 func (f *foregroundNodes) awaitHealthy(machine string, nodes int) {
 	f.t.Helper()
+	waitFor(f.t, "the settings of "+machine, func() bool { return fileText(f.dir, machine, "conch.toml") != "" })
 	want := fmt.Sprintf("%d of %[1]d node", nodes)
 	waitFor(f.t, want+"s healthy on "+machine, func() bool { return strings.Contains(f.on(machine, "status", "--check"), want) })
 }

@@ -9,10 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
@@ -49,11 +47,9 @@ granted
 `
 
 // TestReleasedClientsHandOverAfterTheirStop runs a transfer, a break and a session end with each client of the newest release, against
-// nodes at today's feature level. A client that closes its session hands over at once. The others hand over at their deadline.
+// nodes at today's feature level. Each client must confirm its stop, because the TTL outlasts the test.
 func TestReleasedClientsHandOverAfterTheirStop(t *testing.T) {
-	tier.Require(t, tier.Release, "builds a program with the released Go client, and waits for TTLs")
-	testenv.RequireIdle(t, "the clients that do not confirm their stop have a short TTL")
-	const shortTTL = 8 * time.Second
+	tier.Require(t, tier.Release, "builds a program with the released Go client")
 	release := released.Newest()
 	run := conformanceRun{clients: filepath.Join(release.NeedSource(t), "clients")}
 	if includesJava(t, tier.Quick) {
@@ -72,11 +68,8 @@ func TestReleasedClientsHandOverAfterTheirStop(t *testing.T) {
 			{"lock", "break", "Lost CLAIM_BROKEN"},
 			{"lock", "end", "Lost SESSION_OVER"},
 		} {
-			ttl := untimedTTL
-			if p.client == "go" || (p.client == "java" && row.intervention == "end") {
-				ttl = shortTTL
-			}
-			fmt.Fprintf(&cases, handoverCase, row.request, row.intervention, ttl.Milliseconds(), choose(p.client == "go", "Lost", row.loss))
+			loss := choose(p.client == "go", "Lost", row.loss)
+			fmt.Fprintf(&cases, handoverCase, row.request, row.intervention, untimedTTL.Milliseconds(), loss)
 		}
 		single := *suite
 		single.drivers = []*driverProcess{p}

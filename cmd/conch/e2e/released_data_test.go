@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -65,6 +66,8 @@ type releasedCell struct {
 	cluster *cluster.Cluster
 	name    string
 	client  *sdk.Client
+	// hasCellFlag is false for the first releases. Later releases need the flag also for default, or a backup covers all cells.
+	hasCellFlag bool
 
 	held     *sdk.Lock
 	history  storedHistory
@@ -87,6 +90,7 @@ func createReleasedCells(t *testing.T, c *cluster.Cluster, r released.Release) [
 	}
 	for _, cell := range cells {
 		cell.t, cell.cluster, cell.client = t, c, dialCell(t, c, cell.name)
+		cell.hasCellFlag = r.Level >= 4
 		cell.fill(r)
 	}
 	return cells
@@ -95,7 +99,7 @@ func createReleasedCells(t *testing.T, c *cluster.Cluster, r released.Release) [
 // run runs a command in the cell with the binary of n2, which hosts every cell, and returns the JSON output.
 func (c *releasedCell) run(words string, more ...string) []any {
 	c.t.Helper()
-	if c.name != "default" { // The first releases lack the flag.
+	if c.hasCellFlag {
 		words = "--cell " + c.name + " " + words
 	}
 	n2 := c.cluster.Nodes()[1]
@@ -108,6 +112,11 @@ func (c *releasedCell) fill(r released.Release) {
 	must(c.t, err)
 	c.history = readHistory(c.t, c.client)
 	reports := []string{"locks ls", "elections ls", "kv get --prefix past/", "locks history past", "elections history past"}
+	if r.Level >= 7 {
+		c.run("auth grant add on-call ann")
+		c.breakLockOfRunningHolder()
+		reports = append(reports, "locks show stopping")
+	}
 	if r.Level >= 3 {
 		c.run("once job --every 24h -- true")
 		c.run("settings --history-age 2h")
@@ -124,6 +133,16 @@ func (c *releasedCell) fill(r released.Release) {
 	c.reports = map[string][]any{}
 	for _, words := range reports {
 		c.reports[words] = c.run(words)
+	}
+}
+
+// breakLockOfRunningHolder leaves a holder that keeps its place, because it never confirms its stop.
+func (c *releasedCell) breakLockOfRunningHolder() {
+	lock, err := cluster.MustOpenSession(c.t, c.client).Lock(timeoutContext(c.t, time.Minute), "stopping")
+	must(c.t, err)
+	c.run("locks break stopping --reason test --token", fmt.Sprint(lock.Token()))
+	if report := string(toJSON(c.run("locks show stopping"))); !strings.Contains(report, `"stopping":[{`) {
+		c.t.Fatalf("the release reports the lock as %s, want a holder that is stopping", report)
 	}
 }
 

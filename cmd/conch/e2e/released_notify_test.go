@@ -66,6 +66,45 @@ func TestFirstFailureAndAlertDetailsOfReleaseSurviveUpgrade(t *testing.T) {
 	}
 }
 
+// TestSentWarningsAndUnsentMessagesOfReleaseSurviveUpgrade has a release send a warning of the cluster, and fail to send another.
+// After a crash and an upgrade, the first warning must not be repeated, and the second must be sent.
+func TestSentWarningsAndUnsentMessagesOfReleaseSurviveUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, r := range released.Since("1.7.0") {
+		t.Run(r.Commit, func(t *testing.T) {
+			old := r.NeedProgram(t)
+			requireShell(t)
+			f, n := newSingleNodeCluster(t, old)
+			u, client := &scriptUser{t: t, program: old, endpoint: n.Endpoint}, dialCluster(t, f.Cluster)
+			expectKeys := func(want ...string) {
+				t.Helper()
+				if got := slices.Sorted(maps.Keys(readKeys(t, client, "notified/"))); !slices.Equal(got, want) {
+					t.Fatalf("%s has left the keys %q, want %q", u.program, got, want)
+				}
+			}
+			const notify, sent = "jobs notify -- cat", "notified/default;0;warnings/lost//sent"
+			u.runCommand("elect sent --once -- false")
+			u.expectMessage("warning: election sent has no leader", notify)
+			u.runCommand("elect unsent --once -- false")
+			u.runCommand("jobs notify -- false")
+			expectKeys("notified/default;0;unsent/warning/lost//unsent", sent)
+
+			must(t, n.Kill())
+			n.Binary, u.program = binary, binary
+			f.startNodes(n)
+			u.expectMessage("warning: election unsent has no leader", notify)
+			expectKeys(sent, "notified/default;0;warnings/lost//unsent")
+			u.program = old
+			u.expectMessage("", notify)
+
+			u.program = binary
+			u.runCommand("elections rm sent")
+			u.expectMessage("conch status no longer warns: election sent has no leader", notify)
+			expectKeys("notified/default;0;warnings/lost//unsent")
+		})
+	}
+}
+
 // expectAlertInJob is like expectAlert for one command, which runs in the job alerts under a fencing token.
 func (u *scriptUser) expectAlertInJob(token, channel, want string) {
 	u.t.Helper()

@@ -35,10 +35,10 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u.useServerCommands(n)
 	n.Env = []string{"CONCH_ZONE=east", "CONCH_LEADER_ZONE=east"}
 	level, waits := released.Newest().Level, ""
-	switch {
+	switch _, newest := coordinator.Levels(); {
 	case server == binary && client == binary:
-		_, level = coordinator.Levels()
-	case server == binary: // The released command cannot read the backups of a higher level.
+		level = newest
+	case server == binary && level < newest: // The released command cannot read the backups of a higher level.
 		n.Env = append(n.Env, fmt.Sprint("CONCH_MAX_LEVEL=", level))
 		waits = fmt.Sprintf("--max-level %d on n1", level)
 	}
@@ -62,6 +62,7 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u.useVersion140Features()
 	u.useVersion150Features()
 	u.useVersion160Features()
+	u.useVersion170Features()
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")

@@ -53,7 +53,8 @@ func TestExitCodesAndJSONOutputMatchNewestRelease(t *testing.T) {
 // varyingPaths matches the paths of values of which only the type is compared. Such values differ from run to run, or mean
 // the same whatever their content.
 var varyingPaths = regexp.MustCompile(
-	`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
+	`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_?ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
+		`deadline_?ms|earlier\[\d+\]\.duration_ms|` +
 		`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 		`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
 		`labels\.worker|\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
@@ -138,12 +139,12 @@ func toJSON(v any) []byte {
 // clients of other systems, a failed health check, or a login provider. Some are not printed, but stored by conch jobs notify.
 var uncoveredFields = []string{
 	"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-	"certificate_expires", "certificates", "circle", "client", "client_connections", "client_id", "client_secret", "command",
-	"config_warnings", "data_dir", "dials_peers", "differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired",
-	"expiring", "exposed", "foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving",
-	"level_waits", "longest_hold_ms", "looks", "memory_warning", "moved", "other_administrators", "own", "period_ms", "plain_text",
-	"providers", "rejected", "round_trip_us", "sent_ms", "short_of_memory", "spare", "success_ms", "too_large", "unfit", "unhealthy",
-	"usual_ms",
+	"certificate_expires", "certificates", "changed", "circle", "client", "client_connections", "client_id", "client_secret", "command",
+	"config_warnings", "data_dir", "dials_peers", "differs_index", "disagree", "doors", "drained", "ends", "ephemeral", "error",
+	"expired", "expiring", "exposed", "foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased",
+	"leaving", "level_waits", "longest_hold_ms", "looks", "member", "memory_warning", "moved", "no_replica", "other_administrators",
+	"own", "period_ms", "plain_text", "providers", "rejected", "round_trip_us", "sent_ms", "severe", "short_of_memory", "spare",
+	"success_ms", "too_large", "unfit", "unhealthy", "usual_ms",
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an
@@ -190,7 +191,7 @@ func fieldNames(t *testing.T, root string) []string {
 	t.Helper()
 	tag := regexp.MustCompile("json:\"([a-z0-9_]+)")
 	var out []string
-	for _, dir := range []string{"sdk", "cmd/conch/report", "cmd/conch/cli", "cmd/conch/cli/*"} {
+	for _, dir := range []string{"sdk", "sdk/admin", "cmd/conch/report", "cmd/conch/cli", "cmd/conch/cli/*"} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)

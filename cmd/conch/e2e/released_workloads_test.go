@@ -75,12 +75,14 @@ type releasedWorkloads struct {
 	workers  [2]*exec.Cmd
 	commands [4]shardCommand // by shard
 	reports  map[string]any  // what the release has printed, by command line
+
+	listsReplicas bool // the release's conch cron lists itself, so its jobs warn when it has gone
 }
 
 func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads {
 	old := r.NeedProgram(t)
 	c := prepareCluster(t)
-	w := &releasedWorkloads{old: old, group: newShardGroup(t, c), reports: map[string]any{}}
+	w := &releasedWorkloads{old: old, group: newShardGroup(t, c), reports: map[string]any{}, listsReplicas: r.AtLeast("1.7.0")}
 	w.zonedCluster = &zonedCluster{
 		multiCellCluster: &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: append(w.group.env, "CONCH_TIMEOUT=2m")},
 		zones:            map[string]string{"n1": "a", "n2": "b", "n3": "c"},
@@ -110,6 +112,9 @@ func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads
 	if r.AtLeast("1.4.0") {
 		wanted = append(wanted, `"cause":"signal"`, `"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`)
 	}
+	if w.listsReplicas {
+		wanted = append(wanted, "has no live replica")
+	}
 	for _, want := range wanted {
 		if all := string(toJSON(w.reports)); !strings.Contains(all, want) {
 			t.Fatalf("the reports of the release lack %s, want every kind of data in them: %s", want, all)
@@ -129,6 +134,7 @@ func (w *releasedWorkloads) declareJobs() {
 	u.runCommand("cron --run repeated", crontab)
 	must(t, os.WriteFile(repaired, nil, 0o600))
 	mustRun(t, w.old, n, "cron --run repeated", crontab)
+	w.loadCrontab(w.old, 3) // A run without a replica has removed the note that the job has had a listed replica.
 }
 
 // recordFailures leaves a job whose run was killed and then exceeded its time limit, and an election whose leader has failed.
@@ -139,13 +145,22 @@ func (w *releasedWorkloads) recordFailures() {
 	u.runCommand("elect failing --once -- false")
 }
 
-// loadCrontab runs conch cron until the given number of jobs is declared.
+// loadCrontab runs conch cron until the given number of jobs is declared. It leaves no listing, whose expiry would change the reports.
 func (w *releasedWorkloads) loadCrontab(program string, jobs int) {
 	replica := startCronOf(w.t, program, w.dir, fmt.Sprint("cron-", jobs), endpointsFlag(w.Cluster))
 	defer replica.killAll()
 	w.waitUntil(fmt.Sprint(jobs, " declared jobs"), func() bool {
 		return strings.Count(mustRun(w.t, program, w.Nodes()[0], "once ls -o json"), `"declared":`) == jobs
 	})
+	if !w.listsReplicas {
+		return
+	}
+	client := dialCluster(w.t, w.Cluster)
+	w.waitUntil("the note of a listed replica in each job", func() bool {
+		return strings.Count(fmt.Sprint(readKeys(w.t, client, "once/")), `"listed":`) == jobs
+	})
+	replica.killAll()
+	mustRun(w.t, program, w.Nodes()[0], "kv del --prefix conch-replicas/")
 }
 
 // restartWithoutLastNode kills all nodes, and starts n1 and n2 with a binary. They can know the zone of n3 only from their disks.

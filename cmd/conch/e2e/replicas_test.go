@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -149,21 +150,28 @@ conch jobs run team/report; conch jobs status team/report -o json`, `"exit":0`, 
 		fmt.Sprintf(`"pid":%d,`, listed.cmd.Process.Pid))
 }
 
-func TestReleasedReplicaWorksBesideListedReplica(t *testing.T) {
-	tier.Require(t, tier.Release, "runs a released replica")
+// TestReleasedAndCurrentReplicasAreListedAlike also compares the hashes of a line, because replicas with different hashes cause a warning.
+func TestReleasedAndCurrentReplicasAreListedAlike(t *testing.T) {
+	tier.Require(t, tier.CI, "runs a released replica")
 	old := released.Newest().NeedProgram(t)
 	s := newReplicaScene(t)
-	s.start(old, "", "true")
-	current := s.start(binary, "", "true")
-	s.awaitReplicas(1)
+	const variables, command = "REGION=east", "true # with a comment"
+	s.start(old, variables, command)
 	s.awaitNote()
-	s.output("conch jobs run team/report; conch jobs run team/report")
-	s.expectOutput(old+" jobs ls --check; "+old+" jobs status team/report", "2nd run")
-	if got := s.output(old + " jobs ls"); strings.Count(got, "\n") != 2 {
-		t.Errorf("the release lists\n%s\nwant a heading and one job", got)
+	current := s.start(binary, variables, command)
+	replicas := s.awaitReplicas(2)
+	if replicas[0].LineHash != replicas[1].LineHash {
+		t.Errorf("the replicas are %+v, want the same hash for the same line", replicas)
 	}
+	var status struct{ Replicas []jobrecord.Replica }
+	must(t, json.Unmarshal([]byte(s.output(old+" jobs status team/report -o json")), &status))
+	if !slices.Equal(status.Replicas, replicas) {
+		t.Errorf("the release lists the replicas %+v, want %+v", status.Replicas, replicas)
+	}
+	s.output("conch jobs run team/report; " + old + " jobs run team/report")
+	s.expectOutput(old+" jobs ls --check; "+old+" jobs status team/report", "2nd run")
 	current.stop(t)
-	s.endSessions()
+	s.awaitReplicas(1)
 	s.expectOutput("conch jobs run team/report; conch jobs ls --check; conch jobs status team/report", "3rd run")
 }
 
