@@ -4949,20 +4949,24 @@ func (x *Predecessor) GetUnhealthy() bool {
 }
 
 type AcquireResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	State         ClaimState             `protobuf:"varint,3,opt,name=state,proto3,enum=conch.v1.ClaimState" json:"state,omitempty"`
-	Token         uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`       // set if granted
-	Revision      uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"` // revision of the grant; if queued, the current revision
-	Position      uint32                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"` // set if queued; 1 is next
-	SinceUnixMs   int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
-	Names         []string               `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
-	Predecessor   *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                  // for the first lock in items
-	AtLeastMs     uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // the minimum hold time in effect; 0 means none
-	AtMostMs      uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // the maximum hold time, or what remains of it if granted; 0 means unlimited
-	Any           bool                   `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`                                // if queued, the claim waits for any one of names; once granted, names has only that lock
-	Tokens        uint32                 `protobuf:"varint,13,opt,name=tokens,proto3" json:"tokens,omitempty"`                          // if granted with keep: the size of the token block that starts at token; 0 if the lock must not be cached
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Session     uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Sequence    uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	State       ClaimState             `protobuf:"varint,3,opt,name=state,proto3,enum=conch.v1.ClaimState" json:"state,omitempty"`
+	Token       uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`       // set if granted
+	Revision    uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"` // revision of the grant; if queued, the current revision
+	Position    uint32                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"` // set if queued; 1 is next
+	SinceUnixMs int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	Names       []string               `protobuf:"bytes,8,rep,name=names,proto3" json:"names,omitempty"`
+	Predecessor *Predecessor           `protobuf:"bytes,9,opt,name=predecessor,proto3" json:"predecessor,omitempty"`                  // for the first lock in items
+	AtLeastMs   uint64                 `protobuf:"varint,10,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"` // the minimum hold time in effect; 0 means none
+	AtMostMs    uint64                 `protobuf:"varint,11,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`    // the maximum hold time, or what remains of it if granted; 0 means unlimited
+	Any         bool                   `protobuf:"varint,12,opt,name=any,proto3" json:"any,omitempty"`                                // if queued, the claim waits for any one of names; once granted, names has only that lock
+	Tokens      uint32                 `protobuf:"varint,13,opt,name=tokens,proto3" json:"tokens,omitempty"`                          // if granted with keep: the size of the token block that starts at token; 0 if the lock must not be cached
+	// If granted: the token of the leader of the first election that has one of the names. A lock
+	// does not exclude that leader. The field is 0 if there is no such leader, or the client may not
+	// observe the election. It describes the node's current state, so it can differ in a retry.
+	ConflictToken uint64 `protobuf:"varint,14,opt,name=conflict_token,json=conflictToken,proto3" json:"conflict_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5084,6 +5088,13 @@ func (x *AcquireResponse) GetAny() bool {
 func (x *AcquireResponse) GetTokens() uint32 {
 	if x != nil {
 		return x.Tokens
+	}
+	return 0
+}
+
+func (x *AcquireResponse) GetConflictToken() uint64 {
+	if x != nil {
+		return x.ConflictToken
 	}
 	return 0
 }
@@ -7493,9 +7504,10 @@ type CampaignResponse struct {
 	SinceUnixMs   int64                  `protobuf:"varint,8,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
 	Position      uint32                 `protobuf:"varint,9,opt,name=position,proto3" json:"position,omitempty"` // set if queued; 1 is next
 	Predecessor   *Predecessor           `protobuf:"bytes,10,opt,name=predecessor,proto3" json:"predecessor,omitempty"`
-	LockDelayMs   uint64                 `protobuf:"varint,11,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // the lock delay in effect; 0 if there is none, or the server does not support it
-	AtLeastMs     uint64                 `protobuf:"varint,12,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"`       // as in AcquireResponse
-	AtMostMs      uint64                 `protobuf:"varint,13,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`          // as in AcquireResponse
+	LockDelayMs   uint64                 `protobuf:"varint,11,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"`     // the lock delay in effect; 0 if there is none, or the server does not support it
+	AtLeastMs     uint64                 `protobuf:"varint,12,opt,name=at_least_ms,json=atLeastMs,proto3" json:"at_least_ms,omitempty"`           // as in AcquireResponse
+	AtMostMs      uint64                 `protobuf:"varint,13,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`              // as in AcquireResponse
+	ConflictToken uint64                 `protobuf:"varint,14,opt,name=conflict_token,json=conflictToken,proto3" json:"conflict_token,omitempty"` // if elected: the token of the oldest holder of the lock with this name; otherwise as in AcquireResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7617,6 +7629,13 @@ func (x *CampaignResponse) GetAtLeastMs() uint64 {
 func (x *CampaignResponse) GetAtMostMs() uint64 {
 	if x != nil {
 		return x.AtMostMs
+	}
+	return 0
+}
+
+func (x *CampaignResponse) GetConflictToken() uint64 {
+	if x != nil {
+		return x.ConflictToken
 	}
 	return 0
 }
@@ -16254,7 +16273,7 @@ const file_conch_proto_rawDesc = "" +
 	"last_token\x18\a \x01(\x04R\tlastToken\x12\x1f\n" +
 	"\vby_identity\x18K \x01(\tR\n" +
 	"byIdentity\x12\x1d\n" +
-	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\"\x9c\x03\n" +
+	"\tunhealthy\x18\xa6\x01 \x01(\bR\tunhealthy\"\xc3\x03\n" +
 	"\x0fAcquireResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12*\n" +
@@ -16270,7 +16289,8 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"at_most_ms\x18\v \x01(\x04R\batMostMs\x12\x10\n" +
 	"\x03any\x18\f \x01(\bR\x03any\x12\x16\n" +
-	"\x06tokens\x18\r \x01(\rR\x06tokens\"\xec\x01\n" +
+	"\x06tokens\x18\r \x01(\rR\x06tokens\x12%\n" +
+	"\x0econflict_token\x18\x0e \x01(\x04R\rconflictToken\"\xec\x01\n" +
 	"\n" +
 	"ClaimEvent\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
@@ -16497,7 +16517,7 @@ const file_conch_proto_rawDesc = "" +
 	"at_most_ms\x18\x10 \x01(\x04R\batMostMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x03\n" +
 	"\x10CampaignResponse\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12*\n" +
@@ -16513,7 +16533,8 @@ const file_conch_proto_rawDesc = "" +
 	"\rlock_delay_ms\x18\v \x01(\x04R\vlockDelayMs\x12\x1e\n" +
 	"\vat_least_ms\x18\f \x01(\x04R\tatLeastMs\x12\x1c\n" +
 	"\n" +
-	"at_most_ms\x18\r \x01(\x04R\batMostMs\"\xc5\x01\n" +
+	"at_most_ms\x18\r \x01(\x04R\batMostMs\x12%\n" +
+	"\x0econflict_token\x18\x0e \x01(\x04R\rconflictToken\"\xc5\x01\n" +
 	"\x0fProclaimRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x1a\n" +

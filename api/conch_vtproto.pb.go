@@ -4318,6 +4318,11 @@ func (m *AcquireResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ConflictToken != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ConflictToken))
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.Tokens != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Tokens))
 		i--
@@ -6542,6 +6547,11 @@ func (m *CampaignResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.ConflictToken != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ConflictToken))
+		i--
+		dAtA[i] = 0x70
 	}
 	if m.AtMostMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AtMostMs))
@@ -16266,6 +16276,9 @@ func (m *AcquireResponse) SizeVT() (n int) {
 	if m.Tokens != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Tokens))
 	}
+	if m.ConflictToken != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ConflictToken))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -17190,6 +17203,9 @@ func (m *CampaignResponse) SizeVT() (n int) {
 	}
 	if m.AtMostMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.AtMostMs))
+	}
+	if m.ConflictToken != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ConflictToken))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -30915,6 +30931,25 @@ func (m *AcquireResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ConflictToken", wireType)
+			}
+			m.ConflictToken = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ConflictToken |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -37129,6 +37164,25 @@ func (m *CampaignResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.AtMostMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ConflictToken", wireType)
+			}
+			m.ConflictToken = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ConflictToken |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -1277,7 +1277,7 @@ const MESSAGES = {
     "6 ended ClaimEvent*",
   AcquireResponse: "1 session uint64,2 sequence uint64,3 state ClaimState,4 token uint64,5 revision uint64,6 position uint64," +
     "7 sinceUnixMs int64,8 names string*,9 predecessor Predecessor,10 atLeastMs uint64,11 atMostMs uint64," +
-    "12 any bool,13 tokens uint64",
+    "12 any bool,13 tokens uint64,14 conflictToken uint64",
   ReleaseResponse: "1 revision uint64,136 sessionHasKeys bool",
   CancelClaimResponse: "1 wasGranted bool,2 revision uint64",
   RangeResponse: "1 kvs KeyValue*,2 more bool,3 count uint64,4 revision uint64,5 clock CellClock",
@@ -1288,7 +1288,7 @@ const MESSAGES = {
   SessionEnded: "1 session uint64,2 reason EndReason,3 message string,4 revision uint64",
   CampaignResponse: "1 session uint64,2 sequence uint64,3 state ClaimState,4 name string,5 token uint64,6 term uint64," +
     "7 revision uint64,8 sinceUnixMs int64,9 position uint64,10 predecessor Predecessor,11 lockDelayMs uint64," +
-    "12 atLeastMs uint64,13 atMostMs uint64",
+    "12 atLeastMs uint64,13 atMostMs uint64,14 conflictToken uint64",
   ProclaimResponse: "1 revision uint64",
   ResignResponse: "1 revision uint64,136 sessionHasKeys bool,180 stopping StoppingHolder",
   TransferResponse: "1 revision uint64,2 token uint64,180 stopping StoppingHolder",

@@ -25,7 +25,7 @@ func encodeCampaign(s *Service, c *Call, p machine.Reply) *api.Response {
 }
 
 // encodeCandidacy encodes the state of a candidacy.
-func encodeCandidacy(d *machine.ClaimState, revision uint64) *api.CampaignResponse {
+func (l *eventLoop) encodeCandidacy(to Caller, d *machine.ClaimState, revision uint64) *api.CampaignResponse {
 	a := &api.CampaignResponse{
 		Session: uint64(d.ID.Session), Sequence: uint64(d.ID.Sequence), State: api.ClaimState_CLAIM_QUEUED,
 		Revision: revision, Position: uint32(d.Position), Name: string(d.Names[0]), LockDelayMs: millis(d.Delay),
@@ -34,6 +34,7 @@ func encodeCandidacy(d *machine.ClaimState, revision uint64) *api.CampaignRespon
 	if d.Granted {
 		a.State, a.Token, a.Term = api.ClaimState_CLAIM_GRANTED, uint64(d.Token), d.Term
 		a.Revision, a.SinceUnixMs, a.Predecessor = d.Revision, d.Since, encodePredecessor(d.Predecessor)
+		a.ConflictToken = l.conflictToken(to, d)
 	}
 	return a
 }

@@ -61,7 +61,7 @@ func (s *Service) encodeFirstClaim(c *Call, p *machine.Reply, r *api.OpenSession
 	if e := replyError(s.machine(), p); e != nil {
 		r.ClaimError = s.finishRejection(c, p, e)
 	} else if p.Claim != nil {
-		claim := encodeClaimResponse(p.Claim, p.Revision)
+		claim := s.encodeClaimResponse(c.Caller, p.Claim, p.Revision)
 		r.Acquire, r.Campaign = claim.GetAcquire(), claim.GetCampaign()
 	}
 }

@@ -107,19 +107,19 @@ func (s *Service) respondToClaim(c *Call, p *machine.Reply) *api.Response {
 		s.sessionStreams.waits.addClaim(s.now(), c, p.Claim)
 		return nil
 	}
-	return encodeClaimResponse(p.Claim, p.Revision)
+	return s.encodeClaimResponse(c.Caller, p.Claim, p.Revision)
 }
 
-// encodeClaimResponse encodes the state of a lock claim or candidacy as a response.
-func encodeClaimResponse(d *machine.ClaimState, revision uint64) *api.Response {
+// encodeClaimResponse encodes the state of a lock claim or candidacy as a response to the caller.
+func (l *eventLoop) encodeClaimResponse(to Caller, d *machine.ClaimState, revision uint64) *api.Response {
 	if d.Election {
-		return &api.Response{Result: &api.Response_Campaign{Campaign: encodeCandidacy(d, revision)}}
+		return &api.Response{Result: &api.Response_Campaign{Campaign: l.encodeCandidacy(to, d, revision)}}
 	}
-	return &api.Response{Result: &api.Response_Acquire{Acquire: encodeLockClaim(d, revision)}}
+	return &api.Response{Result: &api.Response_Acquire{Acquire: l.encodeLockClaim(to, d, revision)}}
 }
 
 // encodeLockClaim encodes the state of a lock claim.
-func encodeLockClaim(d *machine.ClaimState, revision uint64) *api.AcquireResponse {
+func (l *eventLoop) encodeLockClaim(to Caller, d *machine.ClaimState, revision uint64) *api.AcquireResponse {
 	a := &api.AcquireResponse{
 		Session: uint64(d.ID.Session), Sequence: uint64(d.ID.Sequence), State: api.ClaimState_CLAIM_QUEUED,
 		Revision: revision, Position: uint32(d.Position), Names: make([]string, len(d.Names)),
@@ -134,6 +134,7 @@ func encodeLockClaim(d *machine.ClaimState, revision uint64) *api.AcquireRespons
 	if d.Granted {
 		a.State, a.Token, a.Revision, a.SinceUnixMs = api.ClaimState_CLAIM_GRANTED, uint64(d.Token), d.Revision, d.Since
 		a.Predecessor = encodePredecessor(d.Predecessor)
+		a.ConflictToken = l.conflictToken(to, d)
 	}
 	return a
 }

@@ -132,7 +132,7 @@ func (a *sessionRouter) replyWithClaims(c *Call, s *sessions.Session) {
 	r := &api.AttachSessionResponse{Session: uint64(s.ID), TtlMs: uint64(s.TTL / sessions.Millisecond), Revision: m.Store().Revision()}
 	size := 0
 	for d := range m.ClaimsOf(s.ID) {
-		claim := encodeLockClaim(d, r.Revision)
+		claim := a.encodeLockClaim(c.Caller, d, r.Revision)
 		r.Claims = append(r.Claims, claim)
 		size += claim.SizeVT()
 		if size > maxClaimListBytes { // The whole list may need more memory than the locks themselves.
@@ -140,10 +140,10 @@ func (a *sessionRouter) replyWithClaims(c *Call, s *sessions.Session) {
 		}
 	}
 	for _, d := range m.Candidacies(s.ID) {
-		r.Candidacies = append(r.Candidacies, encodeCandidacy(d, r.Revision))
+		r.Candidacies = append(r.Candidacies, a.encodeCandidacy(c.Caller, d, r.Revision))
 	}
 	for _, e := range m.Ended(s.ID) {
-		r.Ended = append(r.Ended, encodeEvent(m, &e).GetClaim())
+		r.Ended = append(r.Ended, a.encodeEvent(c.Caller, &e).GetClaim())
 	}
 	if r.SizeVT() <= maxClaimListBytes {
 		a.reply(c, &api.Response{Result: &api.Response_AttachSession{AttachSession: r}})
@@ -220,7 +220,7 @@ func (a *sessionRouter) forwardKeepAlive(c *Call, k *api.KeepAlive) {
 func (a *sessionRouter) rejectForeignKeepAlive(c *Call, k *api.KeepAlive) {
 	e := machine.Event{Kind: machine.SessionOver, Session: sessions.ID(k.GetSession()), Revision: a.machine().Store().Revision()}
 	if c.Stream != nil {
-		a.pushToStream(c.Stream, encodeEvent(a.machine(), &e))
+		a.pushToStream(c.Stream, a.encodeEvent(c.Caller, &e))
 		return
 	}
 	a.waits.reportSessionEnded(c, e.Session)
@@ -242,13 +242,12 @@ func (a *sessionRouter) deliverEvents(list []machine.Event) {
 			}
 			continue
 		}
-		r := encodeEvent(a.machine(), e)
-		a.waits.handleEvent(e, r)
+		a.waits.handleEvent(e, a.eventLoop)
 		if st == nil {
 			continue
 		}
 		a.eventsSent++
-		a.pushToStream(st, r)
+		a.pushToStream(st, a.encodeEvent(st.Caller, e))
 		if e.Kind == machine.SessionOver {
 			a.detach(st, e.Session)
 		}
@@ -279,20 +278,20 @@ func reconnectSpreadMillis(clients int) uint32 {
 }
 
 // encodeEvent encodes a claim event or the end of a session for the client.
-func encodeEvent(m *machine.Machine, e *machine.Event) *api.Response {
+func (l *eventLoop) encodeEvent(to Caller, e *machine.Event) *api.Response {
 	switch e.Kind {
 	case machine.ClaimGranted:
 		r := &api.ClaimEvent{Session: uint64(e.Session), Sequence: uint64(e.Sequence), Revision: e.Revision}
 		if d := e.Reply.Claim; d.Election {
-			r.Leads = encodeCandidacy(d, e.Revision)
+			r.Leads = l.encodeCandidacy(to, d, e.Revision)
 		} else {
-			r.Granted = encodeLockClaim(d, e.Revision)
+			r.Granted = l.encodeLockClaim(to, d, e.Revision)
 		}
 		return &api.Response{Result: &api.Response_Claim{Claim: r}}
 	case machine.ClaimOver:
 		return &api.Response{Result: &api.Response_Claim{Claim: &api.ClaimEvent{
 			Session: uint64(e.Session), Sequence: uint64(e.Sequence), Revision: e.Revision,
-			Error: replyError(m, e.Reply),
+			Error: replyError(l.machine(), e.Reply),
 		}}}
 	default:
 		return &api.Response{Result: &api.Response_SessionEnded{SessionEnded: &api.SessionEnded{

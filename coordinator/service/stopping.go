@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -114,6 +115,22 @@ func addBlocker(e *api.Error, m *machine.Machine, a machine.Awaited) {
 			e.HolderLabels, e.HolderExpiresMs = holder.Labels.Map(), handleExpiryMillis(m, holder.ID.Session, holder.Token)
 		}
 	}
+}
+
+// conflictToken returns the token of a leader that has the name of a granted lock, or of a lock's holder that has the name of a won
+// election. It returns 0 if there is none that the caller may observe.
+func (l *eventLoop) conflictToken(to Caller, d *machine.ClaimState) uint64 {
+	other := rbac.Elections
+	if d.Election {
+		other = rbac.Locks
+	}
+	for _, n := range d.Names {
+		holder, _ := occupantsOf(l.machine(), n, !d.Election)
+		if holder != nil && l.principalOf(to).May(rbac.Need{Kind: other, Verb: rbac.Observe, Names: rbac.Exactly(string(n))}) {
+			return uint64(holder.Token)
+		}
+	}
+	return 0
 }
 
 // occupantsOf returns the oldest holder of a lock or the leader of an election, if any, and the lost grants.

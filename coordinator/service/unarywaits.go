@@ -123,14 +123,14 @@ func (b *keepAliveWait) finishSession(id sessions.ID) {
 }
 
 // handleEvent responds to the calls that wait for the claim or session of an event.
-func (w *unaryWaits) handleEvent(e *machine.Event, r *api.Response) {
+func (w *unaryWaits) handleEvent(e *machine.Event, l *eventLoop) {
 	switch e.Kind {
 	case machine.ClaimGranted, machine.ClaimOver:
 		for _, x := range w.claims[e.Session][e.Sequence] {
-			if err := r.GetClaim().GetError(); err != nil {
-				x.call.Reject(err)
+			if e.Kind == machine.ClaimOver {
+				x.call.Reject(replyError(l.machine(), e.Reply))
 			} else {
-				x.call.Respond(encodeClaimResponse(e.Reply.Claim, e.Revision))
+				x.call.Respond(l.encodeClaimResponse(x.call.Caller, e.Reply.Claim, e.Revision))
 			}
 		}
 		w.setClaimWaits(locks.ClaimID{Session: e.Session, Sequence: e.Sequence}, nil)
@@ -142,7 +142,7 @@ func (w *unaryWaits) handleEvent(e *machine.Event, r *api.Response) {
 		delete(w.keepAlives, e.Session)
 		for seq, list := range w.claims[e.Session] {
 			for _, x := range list {
-				x.call.Reject(apierror.New(api.Code_SESSION_OVER, "claim %d: %s", seq, r.GetSessionEnded().GetMessage()))
+				x.call.Reject(apierror.New(api.Code_SESSION_OVER, "claim %d: %s", seq, sessionEndedMessage(e)))
 			}
 		}
 		delete(w.claims, e.Session)
