@@ -23,6 +23,7 @@ import asyncio
 import atexit
 import base64
 import contextlib
+import contextvars
 import encodings.idna
 import errno
 import functools
@@ -85,6 +86,10 @@ class _Green:
     def unpatched(self, module: str, name: str) -> Any:
         raise NotImplementedError
 
+    def is_main_thread(self) -> bool:
+        """Report whether the caller runs on the main native thread, and not in the library's thread pool, for example."""
+        raise NotImplementedError
+
     def scheduler(self) -> Callable[[_Callback], None]:
         """Return a function by which any thread has a callback called in the event loop of this thread."""
         raise NotImplementedError
@@ -114,6 +119,9 @@ class _Gevent(_Green):
     def unpatched(self, module: str, name: str) -> Any:
         return sys.modules["gevent.monkey"].get_original(module, name)
 
+    def is_main_thread(self) -> bool:
+        return bool(self._library.get_hub().main_hub)
+
     def scheduler(self) -> Callable[[_Callback], None]:
         schedule: Callable[[_Callback], None] = self._library.get_hub().loop.run_callback_threadsafe
         return schedule
@@ -128,6 +136,9 @@ class _Gevent(_Green):
 class _Eventlet(_Green):
     def unpatched(self, module: str, name: str) -> Any:
         return getattr(sys.modules["eventlet.patcher"].original(module), name)
+
+    def is_main_thread(self) -> bool:
+        return self.unpatched("threading", "current_thread")() is self.unpatched("threading", "main_thread")()
 
     def scheduler(self) -> Callable[[_Callback], None]:
         hub = sys.modules["eventlet.hubs"].get_hub()
@@ -254,6 +265,12 @@ def _executor_job() -> Optional[Future[Any]]:
                 return future
         frame = frame.f_back
     return None
+
+
+def _is_stranded(caller: Optional[_Caller]) -> bool:
+    """Report whether a caller is an unfinished task of a closed event loop."""
+    runner = caller.runner() if caller else None
+    return isinstance(runner, asyncio.Task) and not runner.done() and runner.get_loop().is_closed()
 
 
 def _has_ended(caller: Optional[_Caller]) -> bool:
@@ -1266,10 +1283,11 @@ class _UpgradeRefused(OSError):
 class _WebSocket:
     """Converts between a byte stream and frames. It does no I/O: the caller sends what it finds in output."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, uses_tls: bool) -> None:
         host, _, port = endpoint.rpartition(":")
+        host = host if host.isascii() else host.encode("idna").decode()
         headers = {
-            "Host": endpoint if endpoint.isascii() else f"{host.encode('idna').decode()}:{port}",
+            "Host": host if int(port) == (443 if uses_tls else 80) else f"{host}:{port}",  # proxies compare it with a name
             "Upgrade": "websocket",
             "Connection": "Upgrade",
             "Sec-WebSocket-Version": "13",
@@ -1384,7 +1402,7 @@ class _Link:
         self._plaintext, self._unsent = bytearray(), bytearray()  # the output before and after TLS
         self._received, self._packet = bytearray(), bytearray()  # the frames of the input, and the payloads of an incomplete packet
         self._is_connected, self._is_secure = False, self.tls_context is None
-        self._websocket = _WebSocket(address.endpoint) if address.is_http_proxy else None
+        self._websocket = _WebSocket(address.endpoint, self.tls_context is not None) if address.is_http_proxy else None
         self._tls: Optional[ssl.SSLObject] = None
         if self.tls_context:
             self._tls_input, self._tls_output = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -1693,12 +1711,12 @@ class _Renewals:
     def __init__(self) -> None:
         self.sessions: Dict[int, _Renewable] = {}  # by ID
         self.deadline = math.inf  # no held lock expires before this
-        self._groups: Dict[float, _Group] = {}  # by TTL
+        self._groups: Dict[float, _Group] = {}  # by TTL; none is empty
         self._urgent: Dict[_Renewable, None] = {}
         self._is_lasting = False  # a keep-alive was acknowledged; short holds never get that far
 
     def shortest_ttl(self) -> float:
-        return min([ttl for ttl, group in self._groups.items() if group.sessions], default=math.inf)
+        return min(self._groups, default=math.inf)
 
     def first_deadline(self) -> float:
         return self.deadline
@@ -1718,6 +1736,8 @@ class _Renewals:
     def remove(self, session: _Renewable) -> None:
         if self.sessions.get(session.id) is session:
             del self.sessions[session.id], self._groups[session.ttl].sessions[session]
+            if not self._groups[session.ttl].sessions:
+                del self._groups[session.ttl]
             self._urgent.pop(session, None)
             self._is_lasting = self._is_lasting and bool(self.sessions)
 
@@ -1737,11 +1757,8 @@ class _Renewals:
             urgent, self._urgent = self._urgent, {}
             self._send(link, urgent, now)
         due = math.inf
-        for ttl, group in list(self._groups.items()):
+        for ttl, group in self._groups.items():
             if now >= group.due:
-                if not group.sessions:
-                    del self._groups[ttl]
-                    continue
                 if now >= group.round_began + ttl / 3:
                     group.round_began, group.due = now, now + ttl / 6
                 else:
@@ -1779,7 +1796,8 @@ class _Renewals:
 # ---- _workers.py ----
 # The threads for what the engine must not do itself: logging, the user's callbacks, and other work that may block.
 #
-# If gevent or eventlet has patched threads, the workers are greenlets in the library's event loop, because the user's code expects that.
+# If gevent or eventlet has patched threads, the workers are greenlets in the main event loop, because the user's code expects that.
+# Until the main thread has called the client, they are native threads.
 
 _EXIT_TIMEOUT = 5.0  # seconds for which a normal exit of the interpreter waits for work in the background
 _MAX_CALLBACK_THREADS = 32
@@ -1880,15 +1898,18 @@ class _Workers:
         self._spawn: Optional[Callable[[Callable[[], None]], None]] = None  # starts a greenlet; any thread may call it
 
     def bind_loop(self) -> None:
-        """If threads are patched, let the workers run in the event loop of the first thread that calls this."""
+        """If threads are patched, let the workers run in the event loop of the main thread. That of a pool's thread may never run."""
         green = None if self._spawn else _green()
-        if green and green.threads:
+        if green and green.threads and green.is_main_thread():
             self._spawn = green.spawner()
 
     def _start_worker(self, work: Callable[[], None]) -> bool:
         if self._spawn and not sys.is_finalizing():
             self._spawn(work)
             return True
+        green = _green()
+        if green and green.threads:  # a Thread would be a greenlet, which ends with the native thread that starts it
+            return _start_native_thread(work)
         return _start_native_thread(_start_daemon, work)
 
 
@@ -1973,6 +1994,7 @@ _LINK_TIMEOUT = 5.0  # after which a silent link is closed; the current link has
 _STANDBY_DELAY, _MAX_STANDBY_DELAY = 3.0, 300.0  # on average; the delay grows while no standby lasts
 _STANDBY_CHECK = 30.0  # less than the idle timeouts of nodes and of common load balancers
 _RETURN_INTERVAL = 30.0
+_STALL_PAUSE = 3.0  # after a stall, in which no optional link is dialed or probed: each system call may cost another stall
 
 
 class _Traffic(Protocol):
@@ -2041,6 +2063,8 @@ class _Router:
         if link and link.asked is None:
             answered = link.answered or now
             probe_at = min(answered + _PROBE_INTERVAL, max(answered, self._traffic.oldest_request()) + _SLOW_REQUEST)
+            if now < min(probe_at, self.resumed + _STALL_PAUSE):
+                return min(due, probe_at)
             if now < probe_at:
                 return min(due, probe_at, self._keep_standby(link, now), self._try_return(link, now))
             link.probe()
@@ -2881,6 +2905,8 @@ _MAX_TICK = 1.0  # the machine may have been suspended, or a caller may have bee
 _MIN_INSPECTION_PAUSE = 0.01
 _LINGER = 5.0  # for which the thread of an idle client waits for more work; its connection stays open after that
 _MIN_STALL = 0.5  # by which the thread must be late for the process to count as stalled
+_MAX_STALLS = 32  # that the engine remembers
+_INBOX_INTERVAL = 0.02  # between two looks at the inbox, while the process has no file descriptors for a _Wakeup
 _READABLE, _WRITABLE = 1, 4  # POLLIN and POLLOUT
 
 
@@ -2930,7 +2956,7 @@ class _Engine:
         self._is_orphaned = False  # the program has no reference to the client any more
         self._active_at = -math.inf  # when the client last had work
         self._due = math.inf  # by when the thread should begin its next step
-        self._stall = -math.inf, 0.0  # the end and the length of the longest recent stall
+        self._stalls: deque[Tuple[float, float]] = deque(maxlen=_MAX_STALLS)  # the end and the length of each
         self._expiry = _CredentialExpiry()
         _engines_of_process.add(self)
 
@@ -2973,9 +2999,12 @@ class _Engine:
             self.post(self._note_stall)  # any function wakes the engine
 
     def stalled_for(self, since: float) -> float:
-        """Return the length of the longest stall of this process after a time. The engine may not have continued yet."""
-        end, length = self._stall
-        return max(_now() - self._due, length if end > since else 0.0)
+        """Return for how long this process was stalled after a time. The engine may not have continued yet.
+
+        Without a connection, only the longest stall counts, because short stalls are then not what keeps a renewal from succeeding.
+        """
+        lengths = [max(0.0, _now() - self._due), *[length for end, length in list(self._stalls) if end > since]]
+        return sum(lengths) if self.dispatcher.router.current else max(lengths)
 
     def _wake(self) -> None:
         wakeup = self._wakeup
@@ -3038,8 +3067,9 @@ class _Engine:
     def _step(self, until: Optional[_Event]) -> None:
         dispatcher, router = self.dispatcher, self.dispatcher.router
         if not self._wakeup:
-            self._wakeup = _Wakeup()
-            self._receive(self._wakeup, 0)  # the node may have closed the connection of an idle client
+            with contextlib.suppress(OSError):  # calls must succeed or time out without a free file descriptor, too
+                self._wakeup = _Wakeup()
+            self._receive(0)  # the node may have closed the connection of an idle client
         self._note_stall()
         for _ in range(min(len(self._inbox), _MAX_IN_FLIGHT)):
             function, arguments = self._inbox.popleft()
@@ -3061,34 +3091,48 @@ class _Engine:
             router.disconnect()
         if (until and until.is_set and sys.is_finalizing()) or (self._is_idle() and (until or self._is_retired())):
             return
-        self._due = max(due, now)
+        if self._note_stall() and router.current and router.current.answered and router.current.asked:
+            # Each system call may cost another wait for the interpreter lock. The response has had time to arrive, so skip the poll.
+            heard = router.heard
+            router.read(router.current)
+            if router.heard > heard and router.failing_since is None:
+                return
+            due = now
+        self._due = max(due, self._due)
         self._is_asleep = True
-        self._receive(self._wakeup, 0 if self._inbox else max(0.0, due - _now()))
+        self._receive(0 if self._inbox else max(0.0, due - _now()))
 
-    def _note_stall(self) -> None:
+    def _note_stall(self) -> bool:
+        """Report whether the thread is late enough for a stall, and record that."""
         now = _now()
         late, self._due = now - self._due, now
-        if late >= _MIN_STALL:
-            end, length = self._stall
-            self._stall = now, max(late, length if now - end < length else 0.0)
-            self.dispatcher.router.resumed = now
+        if late < _MIN_STALL:
+            return False
+        self._stalls.append((now, late))
+        self.dispatcher.router.resumed = now
+        return True
 
-    def _receive(self, wakeup: _Wakeup, timeout: float) -> None:
-        links = self.dispatcher.router.links[:]
-        ready = self._wait_for_sockets(wakeup.reader.fileno(), links, timeout)
+    def _receive(self, timeout: float) -> None:
+        links, wakeup = self.dispatcher.router.links[:], self._wakeup
+        if wakeup:
+            ready = self._wait_for_sockets([wakeup.reader.fileno()], links, timeout)
+        else:
+            ready = self._wait_for_sockets([], links, min(timeout, _INBOX_INTERVAL))
         self._is_asleep = False
-        if wakeup.reader.fileno() in ready:
+        self._note_stall()
+        if wakeup and wakeup.reader.fileno() in ready:
             wakeup.reader.recv(4096)
         for link in links:
             if link.descriptor in ready and not link.is_closed:
                 self.dispatcher.router.read(link)
 
-    def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
+    def _wait_for_sockets(self, wakeups: List[int], links: List[_Link], timeout: float) -> List[int]:
         if sys.platform == "win32":
             writers = [link.descriptor for link in links if link.wants_to_write()]
-            return sum(self._select([wakeup, *[link.descriptor for link in links]], writers, writers, timeout), [])
+            return sum(self._select([*wakeups, *[link.descriptor for link in links]], writers, writers, timeout), [])
         poll = self._select()
-        poll.register(wakeup, _READABLE)
+        for wakeup in wakeups:
+            poll.register(wakeup, _READABLE)
         for link in links:
             poll.register(link.descriptor, _READABLE | _WRITABLE if link.wants_to_write() else _READABLE)
         return [descriptor for descriptor, _ in poll.poll(timeout * 1000)]
@@ -3210,7 +3254,7 @@ class _HoldState:
         """End the claim because no keep-alive was acknowledged in time."""
         stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
         if stall > self.ttl / 3:
-            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by a long call into C or a debugger"
+            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by long calls into C or a debugger"
         elif rejection and rejection.code == "UNAUTHENTICATED":
             why = f"the cluster rejects the credential: {rejection.message}"
         else:
@@ -3732,6 +3776,7 @@ class _Hold(_HoldState):
         self.waiter = weakref.ref(waiter)  # the thread or task that was suspended until the grant
         self.releaser: Optional[weakref.ref[_Caller]] = None
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
+        self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
@@ -3778,6 +3823,10 @@ class _Hold(_HoldState):
         """Report whether nobody will release the hold. The guard is read again last, because acquire may remove it meanwhile."""
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
+
+    def is_stranded(self) -> bool:
+        """Report whether the event loop was closed before the task of the hold had ended. The task can never run again."""
+        return self.loop is not None and self.loop.is_closed() and (_is_stranded(self.owner()) or _is_stranded(self.waiter()))
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -3863,6 +3912,10 @@ class _Hold(_HoldState):
         abandoned = self.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
         if guarded and self.scoped and self.delivered and not self.given_back:
             self._warn_of_missing_exit(abandoned)
+        if self.is_stranded() and not self.given_back:
+            if self.is_live():
+                self.end("NOT_HOLDER", "the event loop of its task was closed")
+            abandoned = not self.delivered or now > self.kept_until()  # a thread that the task has started may still work
         if abandoned or self.given_back:
             if not self._is_closing:
                 self.give_back()
@@ -4062,8 +4115,16 @@ class _Holds:
 _callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
 
 
+def _listener_context() -> contextvars.Context:
+    """Return a copy of the caller's context without the client's variables, through which each hold would keep the one before it."""
+    context = contextvars.copy_context()
+    context.run(_enclosing.set, ())
+    context.run(_current_caller.set, None)
+    return context
+
+
 class _LossHandler:
-    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold.
+    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold, in the context of the lock call.
 
     It has no reference to its hold, because a cycle would leave every hold of async with to the garbage collector.
     """
@@ -4076,15 +4137,19 @@ class _LossHandler:
             raise TypeError(f"{options.name}: on_lost is a coroutine function: use async with or AsyncClient")
         self._runner = caller.runner
         self.cancels = (hold.scoped and not blocking) if options.cancel_on_loss is None else options.cancel_on_loss
-        self._loop = None if blocking else asyncio.get_running_loop()
+        self._loop = hold.loop
+        self._context = _listener_context() if options.on_lost else contextvars.Context()
+        if blocking:
+            _workers().bind_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
         self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
     def __call__(self, hold: _Hold, error: Lost) -> None:
+        handle = functools.partial(self._context.run, self._handle, hold, error)
         if self._loop:
-            _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
+            _call_in_loop(self._loop, handle)
         else:
-            _workers().callbacks.submit(functools.partial(self._handle, hold, error))
+            _workers().callbacks.submit(handle)
 
     def _handle(self, hold: _Hold, error: Lost) -> None:
         if hold.process != os.getpid():  # a child has inherited the greenlet that runs this
@@ -4287,6 +4352,7 @@ class _Lock:
         hold = _Hold(self.engines.current, self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
+        hold.loop = None if blocking else asyncio.get_running_loop()
         if self.options.on_lost or self.options.cancel_on_loss or not blocking:
             hold.on_loss = _LossHandler(hold, caller, blocking)
         scope.hold = hold

@@ -77,7 +77,7 @@ async def async_until(condition):
 
 def python(script):
     """Run a script in a new process, and return its output."""
-    env = {**os.environ, "PYTHONPATH": str(Path(__file__).parent)}
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")]))}
     done = subprocess.run([sys.executable, "-B", "-c", script], cwd=PACKAGE.parent, env=env, capture_output=True, text=True, timeout=240)
     assert done.returncode == 0, done.stderr
     return done.stdout

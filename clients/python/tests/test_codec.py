@@ -53,7 +53,7 @@ def test_damaged_messages_raise_only_value_error():
 
 def test_websocket_frames_may_be_split_anywhere():
     frames = b"\x02\x01a" + b"\x89\x02hi" + b"\x00\x7e\x00\x80" + b"b" * 128 + b"\x80\x7f" + (1).to_bytes(8, "big") + b"c"
-    websocket = _WebSocket("proxy:80")
+    websocket = _WebSocket("proxy:80", False)
     websocket.output.clear()
     assert b"".join(websocket.unwrap(bytes([byte])) for byte in UPGRADED + frames) == b"a" + b"b" * 128 + b"c"
     header, mask, payload = websocket.output[:2], websocket.output[2:6], websocket.output[6:]
@@ -64,4 +64,4 @@ def test_websocket_frames_may_be_split_anywhere():
     chance = random.Random(1)
     for _ in range(1000):
         with contextlib.suppress(OSError):
-            assert isinstance(_WebSocket("proxy:80").unwrap(damaged(UPGRADED + frames, chance)), bytes)
+            assert isinstance(_WebSocket("proxy:80", False).unwrap(damaged(UPGRADED + frames, chance)), bytes)

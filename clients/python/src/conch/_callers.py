@@ -76,6 +76,12 @@ def _executor_job() -> Optional[Future[Any]]:
     return None
 
 
+def _is_stranded(caller: Optional[_Caller]) -> bool:
+    """Report whether a caller is an unfinished task of a closed event loop."""
+    runner = caller.runner() if caller else None
+    return isinstance(runner, asyncio.Task) and not runner.done() and runner.get_loop().is_closed()
+
+
 def _has_ended(caller: Optional[_Caller]) -> bool:
     """Report whether a caller has ended. None stands for one that was garbage collected."""
     runner = caller.runner() if caller else None

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import _socket
 import atexit
+import contextlib
 import functools
 import math
 import os
@@ -40,6 +41,8 @@ _MAX_TICK = 1.0  # the machine may have been suspended, or a caller may have bee
 _MIN_INSPECTION_PAUSE = 0.01
 _LINGER = 5.0  # for which the thread of an idle client waits for more work; its connection stays open after that
 _MIN_STALL = 0.5  # by which the thread must be late for the process to count as stalled
+_MAX_STALLS = 32  # that the engine remembers
+_INBOX_INTERVAL = 0.02  # between two looks at the inbox, while the process has no file descriptors for a _Wakeup
 _READABLE, _WRITABLE = 1, 4  # POLLIN and POLLOUT
 
 
@@ -89,7 +92,7 @@ class _Engine:
         self._is_orphaned = False  # the program has no reference to the client any more
         self._active_at = -math.inf  # when the client last had work
         self._due = math.inf  # by when the thread should begin its next step
-        self._stall = -math.inf, 0.0  # the end and the length of the longest recent stall
+        self._stalls: deque[Tuple[float, float]] = deque(maxlen=_MAX_STALLS)  # the end and the length of each
         self._expiry = _CredentialExpiry()
         _engines_of_process.add(self)
 
@@ -132,9 +135,12 @@ class _Engine:
             self.post(self._note_stall)  # any function wakes the engine
 
     def stalled_for(self, since: float) -> float:
-        """Return the length of the longest stall of this process after a time. The engine may not have continued yet."""
-        end, length = self._stall
-        return max(_now() - self._due, length if end > since else 0.0)
+        """Return for how long this process was stalled after a time. The engine may not have continued yet.
+
+        Without a connection, only the longest stall counts, because short stalls are then not what keeps a renewal from succeeding.
+        """
+        lengths = [max(0.0, _now() - self._due), *[length for end, length in list(self._stalls) if end > since]]
+        return sum(lengths) if self.dispatcher.router.current else max(lengths)
 
     def _wake(self) -> None:
         wakeup = self._wakeup
@@ -197,8 +203,9 @@ class _Engine:
     def _step(self, until: Optional[_Event]) -> None:
         dispatcher, router = self.dispatcher, self.dispatcher.router
         if not self._wakeup:
-            self._wakeup = _Wakeup()
-            self._receive(self._wakeup, 0)  # the node may have closed the connection of an idle client
+            with contextlib.suppress(OSError):  # calls must succeed or time out without a free file descriptor, too
+                self._wakeup = _Wakeup()
+            self._receive(0)  # the node may have closed the connection of an idle client
         self._note_stall()
         for _ in range(min(len(self._inbox), _MAX_IN_FLIGHT)):
             function, arguments = self._inbox.popleft()
@@ -220,34 +227,48 @@ class _Engine:
             router.disconnect()
         if (until and until.is_set and sys.is_finalizing()) or (self._is_idle() and (until or self._is_retired())):
             return
-        self._due = max(due, now)
+        if self._note_stall() and router.current and router.current.answered and router.current.asked:
+            # Each system call may cost another wait for the interpreter lock. The response has had time to arrive, so skip the poll.
+            heard = router.heard
+            router.read(router.current)
+            if router.heard > heard and router.failing_since is None:
+                return
+            due = now
+        self._due = max(due, self._due)
         self._is_asleep = True
-        self._receive(self._wakeup, 0 if self._inbox else max(0.0, due - _now()))
+        self._receive(0 if self._inbox else max(0.0, due - _now()))
 
-    def _note_stall(self) -> None:
+    def _note_stall(self) -> bool:
+        """Report whether the thread is late enough for a stall, and record that."""
         now = _now()
         late, self._due = now - self._due, now
-        if late >= _MIN_STALL:
-            end, length = self._stall
-            self._stall = now, max(late, length if now - end < length else 0.0)
-            self.dispatcher.router.resumed = now
+        if late < _MIN_STALL:
+            return False
+        self._stalls.append((now, late))
+        self.dispatcher.router.resumed = now
+        return True
 
-    def _receive(self, wakeup: _Wakeup, timeout: float) -> None:
-        links = self.dispatcher.router.links[:]
-        ready = self._wait_for_sockets(wakeup.reader.fileno(), links, timeout)
+    def _receive(self, timeout: float) -> None:
+        links, wakeup = self.dispatcher.router.links[:], self._wakeup
+        if wakeup:
+            ready = self._wait_for_sockets([wakeup.reader.fileno()], links, timeout)
+        else:
+            ready = self._wait_for_sockets([], links, min(timeout, _INBOX_INTERVAL))
         self._is_asleep = False
-        if wakeup.reader.fileno() in ready:
+        self._note_stall()
+        if wakeup and wakeup.reader.fileno() in ready:
             wakeup.reader.recv(4096)
         for link in links:
             if link.descriptor in ready and not link.is_closed:
                 self.dispatcher.router.read(link)
 
-    def _wait_for_sockets(self, wakeup: int, links: List[_Link], timeout: float) -> List[int]:
+    def _wait_for_sockets(self, wakeups: List[int], links: List[_Link], timeout: float) -> List[int]:
         if sys.platform == "win32":
             writers = [link.descriptor for link in links if link.wants_to_write()]
-            return sum(self._select([wakeup, *[link.descriptor for link in links]], writers, writers, timeout), [])
+            return sum(self._select([*wakeups, *[link.descriptor for link in links]], writers, writers, timeout), [])
         poll = self._select()
-        poll.register(wakeup, _READABLE)
+        for wakeup in wakeups:
+            poll.register(wakeup, _READABLE)
         for link in links:
             poll.register(link.descriptor, _READABLE | _WRITABLE if link.wants_to_write() else _READABLE)
         return [descriptor for descriptor, _ in poll.poll(timeout * 1000)]

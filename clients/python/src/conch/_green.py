@@ -39,6 +39,10 @@ class _Green:
     def unpatched(self, module: str, name: str) -> Any:
         raise NotImplementedError
 
+    def is_main_thread(self) -> bool:
+        """Report whether the caller runs on the main native thread, and not in the library's thread pool, for example."""
+        raise NotImplementedError
+
     def scheduler(self) -> Callable[[_Callback], None]:
         """Return a function by which any thread has a callback called in the event loop of this thread."""
         raise NotImplementedError
@@ -68,6 +72,9 @@ class _Gevent(_Green):
     def unpatched(self, module: str, name: str) -> Any:
         return sys.modules["gevent.monkey"].get_original(module, name)
 
+    def is_main_thread(self) -> bool:
+        return bool(self._library.get_hub().main_hub)
+
     def scheduler(self) -> Callable[[_Callback], None]:
         schedule: Callable[[_Callback], None] = self._library.get_hub().loop.run_callback_threadsafe
         return schedule
@@ -82,6 +89,9 @@ class _Gevent(_Green):
 class _Eventlet(_Green):
     def unpatched(self, module: str, name: str) -> Any:
         return getattr(sys.modules["eventlet.patcher"].original(module), name)
+
+    def is_main_thread(self) -> bool:
+        return self.unpatched("threading", "current_thread")() is self.unpatched("threading", "main_thread")()
 
     def scheduler(self) -> Callable[[_Callback], None]:
         hub = sys.modules["eventlet.hubs"].get_hub()

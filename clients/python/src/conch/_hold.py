@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import os
@@ -10,7 +11,7 @@ import threading
 import weakref
 from typing import Callable, Dict, List, Optional
 
-from ._callers import _Caller
+from ._callers import _Caller, _is_stranded
 from ._closing import _Closing
 from ._codec import _Message
 from ._dispatcher import _Request
@@ -40,6 +41,7 @@ class _Hold(_HoldState):
         self.waiter = weakref.ref(waiter)  # the thread or task that was suspended until the grant
         self.releaser: Optional[weakref.ref[_Caller]] = None
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
+        self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
@@ -86,6 +88,10 @@ class _Hold(_HoldState):
         """Report whether nobody will release the hold. The guard is read again last, because acquire may remove it meanwhile."""
         guard = self.guard
         return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
+
+    def is_stranded(self) -> bool:
+        """Report whether the event loop was closed before the task of the hold had ended. The task can never run again."""
+        return self.loop is not None and self.loop.is_closed() and (_is_stranded(self.owner()) or _is_stranded(self.waiter()))
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -171,6 +177,10 @@ class _Hold(_HoldState):
         abandoned = self.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
         if guarded and self.scoped and self.delivered and not self.given_back:
             self._warn_of_missing_exit(abandoned)
+        if self.is_stranded() and not self.given_back:
+            if self.is_live():
+                self.end("NOT_HOLDER", "the event loop of its task was closed")
+            abandoned = not self.delivered or now > self.kept_until()  # a thread that the task has started may still work
         if abandoned or self.given_back:
             if not self._is_closing:
                 self.give_back()

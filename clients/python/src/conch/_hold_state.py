@@ -56,7 +56,7 @@ class _HoldState:
         """End the claim because no keep-alive was acknowledged in time."""
         stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
         if stall > self.ttl / 3:
-            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by a long call into C or a debugger"
+            why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by long calls into C or a debugger"
         elif rejection and rejection.code == "UNAUTHENTICATED":
             why = f"the cluster rejects the credential: {rejection.message}"
         else:

@@ -68,7 +68,7 @@ class _Link:
         self._plaintext, self._unsent = bytearray(), bytearray()  # the output before and after TLS
         self._received, self._packet = bytearray(), bytearray()  # the frames of the input, and the payloads of an incomplete packet
         self._is_connected, self._is_secure = False, self.tls_context is None
-        self._websocket = _WebSocket(address.endpoint) if address.is_http_proxy else None
+        self._websocket = _WebSocket(address.endpoint, self.tls_context is not None) if address.is_http_proxy else None
         self._tls: Optional[ssl.SSLObject] = None
         if self.tls_context:
             self._tls_input, self._tls_output = ssl.MemoryBIO(), ssl.MemoryBIO()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import os
@@ -124,6 +125,7 @@ class _Lock:
         hold = _Hold(self.engines.current, self.options, caller, waiter, scoped)
         hold.guard, hold.on_closed = scope.guard, self.holds.remove
         hold.blocked_thread = threading.current_thread() if blocking else None
+        hold.loop = None if blocking else asyncio.get_running_loop()
         if self.options.on_lost or self.options.cancel_on_loss or not blocking:
             hold.on_loss = _LossHandler(hold, caller, blocking)
         scope.hold = hold

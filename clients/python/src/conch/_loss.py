@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import functools
 import inspect
 import os
 from typing import Any, Callable, Optional, Set
 
-from ._callers import _Caller
+from ._callers import _Caller, _current_caller
 from ._errors import Lost, _invalid, _log
 from ._events import _call_in_loop
 from ._hold import _Hold
+from ._holds import _enclosing
 from ._options import _accepts
 from ._workers import _workers
 
 _callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
 
 
+def _listener_context() -> contextvars.Context:
+    """Return a copy of the caller's context without the client's variables, through which each hold would keep the one before it."""
+    context = contextvars.copy_context()
+    context.run(_enclosing.set, ())
+    context.run(_current_caller.set, None)
+    return context
+
+
 class _LossHandler:
-    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold.
+    """Runs on_lost on a worker thread for a thread's hold, and in the event loop for a task's hold, in the context of the lock call.
 
     It has no reference to its hold, because a cycle would leave every hold of async with to the garbage collector.
     """
@@ -32,15 +42,19 @@ class _LossHandler:
             raise TypeError(f"{options.name}: on_lost is a coroutine function: use async with or AsyncClient")
         self._runner = caller.runner
         self.cancels = (hold.scoped and not blocking) if options.cancel_on_loss is None else options.cancel_on_loss
-        self._loop = None if blocking else asyncio.get_running_loop()
+        self._loop = hold.loop
+        self._context = _listener_context() if options.on_lost else contextvars.Context()
+        if blocking:
+            _workers().bind_loop()
         self._cancelled: Optional[asyncio.Task[Any]] = None
         self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
 
     def __call__(self, hold: _Hold, error: Lost) -> None:
+        handle = functools.partial(self._context.run, self._handle, hold, error)
         if self._loop:
-            _call_in_loop(self._loop, functools.partial(self._handle, hold, error))
+            _call_in_loop(self._loop, handle)
         else:
-            _workers().callbacks.submit(functools.partial(self._handle, hold, error))
+            _workers().callbacks.submit(handle)
 
     def _handle(self, hold: _Hold, error: Lost) -> None:
         if hold.process != os.getpid():  # a child has inherited the greenlet that runs this

@@ -42,12 +42,12 @@ class _Renewals:
     def __init__(self) -> None:
         self.sessions: Dict[int, _Renewable] = {}  # by ID
         self.deadline = math.inf  # no held lock expires before this
-        self._groups: Dict[float, _Group] = {}  # by TTL
+        self._groups: Dict[float, _Group] = {}  # by TTL; none is empty
         self._urgent: Dict[_Renewable, None] = {}
         self._is_lasting = False  # a keep-alive was acknowledged; short holds never get that far
 
     def shortest_ttl(self) -> float:
-        return min([ttl for ttl, group in self._groups.items() if group.sessions], default=math.inf)
+        return min(self._groups, default=math.inf)
 
     def first_deadline(self) -> float:
         return self.deadline
@@ -67,6 +67,8 @@ class _Renewals:
     def remove(self, session: _Renewable) -> None:
         if self.sessions.get(session.id) is session:
             del self.sessions[session.id], self._groups[session.ttl].sessions[session]
+            if not self._groups[session.ttl].sessions:
+                del self._groups[session.ttl]
             self._urgent.pop(session, None)
             self._is_lasting = self._is_lasting and bool(self.sessions)
 
@@ -86,11 +88,8 @@ class _Renewals:
             urgent, self._urgent = self._urgent, {}
             self._send(link, urgent, now)
         due = math.inf
-        for ttl, group in list(self._groups.items()):
+        for ttl, group in self._groups.items():
             if now >= group.due:
-                if not group.sessions:
-                    del self._groups[ttl]
-                    continue
                 if now >= group.round_began + ttl / 3:
                     group.round_began, group.due = now, now + ttl / 6
                 else:

@@ -37,6 +37,7 @@ _LINK_TIMEOUT = 5.0  # after which a silent link is closed; the current link has
 _STANDBY_DELAY, _MAX_STANDBY_DELAY = 3.0, 300.0  # on average; the delay grows while no standby lasts
 _STANDBY_CHECK = 30.0  # less than the idle timeouts of nodes and of common load balancers
 _RETURN_INTERVAL = 30.0
+_STALL_PAUSE = 3.0  # after a stall, in which no optional link is dialed or probed: each system call may cost another stall
 
 
 class _Traffic(Protocol):
@@ -105,6 +106,8 @@ class _Router:
         if link and link.asked is None:
             answered = link.answered or now
             probe_at = min(answered + _PROBE_INTERVAL, max(answered, self._traffic.oldest_request()) + _SLOW_REQUEST)
+            if now < min(probe_at, self.resumed + _STALL_PAUSE):
+                return min(due, probe_at)
             if now < probe_at:
                 return min(due, probe_at, self._keep_standby(link, now), self._try_return(link, now))
             link.probe()

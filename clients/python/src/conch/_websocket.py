@@ -19,10 +19,11 @@ class _UpgradeRefused(OSError):
 class _WebSocket:
     """Converts between a byte stream and frames. It does no I/O: the caller sends what it finds in output."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, uses_tls: bool) -> None:
         host, _, port = endpoint.rpartition(":")
+        host = host if host.isascii() else host.encode("idna").decode()
         headers = {
-            "Host": endpoint if endpoint.isascii() else f"{host.encode('idna').decode()}:{port}",
+            "Host": host if int(port) == (443 if uses_tls else 80) else f"{host}:{port}",  # proxies compare it with a name
             "Upgrade": "websocket",
             "Connection": "Upgrade",
             "Sec-WebSocket-Version": "13",

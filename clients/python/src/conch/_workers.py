@@ -1,6 +1,7 @@
 """The threads for what the engine must not do itself: logging, the user's callbacks, and other work that may block.
 
-If gevent or eventlet has patched threads, the workers are greenlets in the library's event loop, because the user's code expects that.
+If gevent or eventlet has patched threads, the workers are greenlets in the main event loop, because the user's code expects that.
+Until the main thread has called the client, they are native threads.
 """
 
 from __future__ import annotations
@@ -116,15 +117,18 @@ class _Workers:
         self._spawn: Optional[Callable[[Callable[[], None]], None]] = None  # starts a greenlet; any thread may call it
 
     def bind_loop(self) -> None:
-        """If threads are patched, let the workers run in the event loop of the first thread that calls this."""
+        """If threads are patched, let the workers run in the event loop of the main thread. That of a pool's thread may never run."""
         green = None if self._spawn else _green()
-        if green and green.threads:
+        if green and green.threads and green.is_main_thread():
             self._spawn = green.spawner()
 
     def _start_worker(self, work: Callable[[], None]) -> bool:
         if self._spawn and not sys.is_finalizing():
             self._spawn(work)
             return True
+        green = _green()
+        if green and green.threads:  # a Thread would be a greenlet, which ends with the native thread that starts it
+            return _start_native_thread(work)
         return _start_native_thread(_start_daemon, work)
 
 
