@@ -120,7 +120,7 @@ func TestSimulationsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 func TestSimulationsWithCachedLocksViolateNoInvariant(t *testing.T) {
 	tier.Require(t, tier.CI, "simulates more seeds of one workload")
 	var all Tally
-	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
+	for s := *from; s < *from+max(12, uint64(*seeds)/8); s++ {
 		r, err := Run(Config{Seed: s, Work: Caching, Versions: AllCurrent, Pace: 1})
 		if err != nil {
 			t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -66,8 +67,7 @@ type releasedCell struct {
 	cluster *cluster.Cluster
 	name    string
 	client  *sdk.Client
-	// hasCellFlag is false for the first releases. Later releases need the flag also for default, or a backup covers all cells.
-	hasCellFlag bool
+	level   int // of the release
 
 	held     *sdk.Lock
 	history  storedHistory
@@ -90,7 +90,7 @@ func createReleasedCells(t *testing.T, c *cluster.Cluster, r released.Release) [
 	}
 	for _, cell := range cells {
 		cell.t, cell.cluster, cell.client = t, c, dialCell(t, c, cell.name)
-		cell.hasCellFlag = r.Level >= 4
+		cell.level = r.Level
 		cell.fill(r)
 	}
 	return cells
@@ -99,7 +99,7 @@ func createReleasedCells(t *testing.T, c *cluster.Cluster, r released.Release) [
 // run runs a command in the cell with the binary of n2, which hosts every cell, and returns the JSON output.
 func (c *releasedCell) run(words string, more ...string) []any {
 	c.t.Helper()
-	if c.hasCellFlag {
+	if c.level >= 4 { // The first releases lack the flag. Without it, a backup of the latest releases covers all cells.
 		words = "--cell " + c.name + " " + words
 	}
 	n2 := c.cluster.Nodes()[1]
@@ -168,7 +168,7 @@ func crashDuringWrites(t *testing.T, c *cluster.Cluster, cells []*releasedCell) 
 func (c *releasedCell) checkAfterCrash() {
 	t := c.t
 	for words, want := range c.reports {
-		for _, d := range findDifferences("", want, c.run(words)) {
+		for _, d := range findDifferences("", want, c.withoutAddedRoles(c.run(words))) {
 			t.Errorf("in cell %s, the output of conch %s differs from the release: %s", c.name, words, d)
 		}
 	}
@@ -191,6 +191,18 @@ func (c *releasedCell) checkAfterCrash() {
 	if !c.isSingle {
 		checkSameState(t, c.cluster, c.client)
 	}
+}
+
+// withoutAddedRoles removes the built-in roles that the release lacks from a report.
+func (c *releasedCell) withoutAddedRoles(report []any) []any {
+	fields, _ := report[0].(map[string]any)
+	if roles, ok := fields["roles"].([]any); ok && c.level < 7 {
+		fields["roles"] = slices.DeleteFunc(roles, func(role any) bool {
+			name := role.(map[string]any)["name"]
+			return name == "monitor" || name == "on-call"
+		})
+	}
+	return report
 }
 
 func (c *releasedCell) checkTokenRises(client *sdk.Client) {
@@ -218,7 +230,7 @@ func checkRestore(t *testing.T, cells []*releasedCell) {
 		awaitCellLevel(t, n, cell.name, newest, "")
 		for _, words := range []string{"kv get --prefix past/", "once status job", "auth role ls", "auth grant ls", "auth identity ls"} {
 			got := parseJSONLines([]byte(mustRun(t, binary, n, "-o json --cell "+cell.name+" "+words)))
-			for _, d := range findDifferences("", cell.reports[words], got) {
+			for _, d := range findDifferences("", cell.reports[words], cell.withoutAddedRoles(got)) {
 				t.Errorf("after a restore of cell %s, the output of conch %s differs from the release: %s", cell.name, words, d)
 			}
 		}
