@@ -560,3 +560,17 @@ declare function resize(name: string, capacity: number, options?: {
  */
 declare function get(key: string): Promise<string | undefined>;
 export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lead, lock, once, resize };
+declare const _default: {
+    Claim: typeof Claim;
+    Client: typeof Client;
+    ConchError: typeof ConchError;
+    Lost: typeof Lost;
+    NotGranted: typeof NotGranted;
+    elect: Take<ElectOptions>;
+    get: typeof get;
+    lead: Lead;
+    lock: Take<LockOptions>;
+    once: typeof once;
+    resize: typeof resize;
+};
+export default _default;

@@ -159,14 +159,14 @@
 
 import * as util from 'node:util';
 import { types, isDeepStrictEqual, debuglog } from 'node:util';
+import { AsyncResource } from 'node:async_hooks';
 import * as fs from 'node:fs';
 import { readFileSync, existsSync } from 'node:fs';
 import * as path from 'node:path';
 import { resolve, basename } from 'node:path';
 import * as crypto from 'node:crypto';
 import { X509Certificate } from 'node:crypto';
-import * as tls from 'node:tls';
-import { createSecureContext } from 'node:tls';
+import * as nodeTls from 'node:tls';
 import * as net from 'node:net';
 import { isIPv4 } from 'node:net';
 import * as os from 'node:os';
@@ -174,7 +174,7 @@ import { uptime, hostname, userInfo } from 'node:os';
 import * as dns from 'node:dns';
 import * as timers from 'node:timers';
 import { compileFunction } from 'node:vm';
-import { receiveMessageOnPort, MessageChannel, Worker } from 'node:worker_threads';
+import { MessageChannel, receiveMessageOnPort, Worker } from 'node:worker_threads';
 import { setTimeout as setTimeout$1 } from 'node:timers/promises';
 
 // The errors of the client, and which of them permit a retry.
@@ -416,11 +416,17 @@ function tlsOptions(given) {
   let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    entry = { given, options: { secureContext: createSecureContext(options), ...options } };
+    entry = { given, options: { secureContext: nodeTls.createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
   return entry.options;
 }
+
+/**
+ * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
+ * @returns {string[] | undefined} The same array until the program changes the CAs.
+ */
+const defaultCAs = () => /** @type {any} */ (nodeTls).getCACertificates?.();
 
 /** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
 const readText = (file) => file && readFileSync(file, "utf8").replace(/^\uFEFF/, "");
@@ -467,7 +473,7 @@ class Credentials {
   }
 
   #readTls() {
-    const { tls, tlsFiles, clusterKey } = this.#settings;
+    const { tls, tlsFiles, clusterKey, callerCAs } = this.#settings;
     if (!tls) return undefined;
     const given = { ...tls };
     for (const [option, file] of Object.entries(tlsFiles)) {
@@ -476,6 +482,8 @@ class Credentials {
         throw new ConchError("INVALID_ARGUMENT", `${file} contains no certificate or key in PEM format`);
       }
     }
+    // The list lacks the CAs of --use-openssl-ca, which all threads share, so it is used only if it differs.
+    if (callerCAs && !isDeepStrictEqual(callerCAs, defaultCAs())) given.ca = callerCAs;
     if (clusterKey) {
       given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
       given.servername = clusterServerName;
@@ -602,6 +610,8 @@ function readSettings(given, clientOptions) {
     tls: usesTls ? { ...options.tls } : undefined,
     tlsFiles,
     clusterKey,
+    /** The default CAs of the caller's thread, if no setting names a CA. Config keeps them current. */
+    callerCAs: /** @type {string[] | undefined} */ (undefined),
     /** @type {boolean} */
     insecure: options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? ""),
   };
@@ -661,10 +671,12 @@ class Config {
   refresh() {
     /** @type {{ token?: string, tls?: Record<string, any> }} */
     const { token, tls } = this.#options;
-    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext];
+    const namesCA = tls?.ca || tls?.secureContext || this.#settings.clusterKey || this.#settings.tlsFiles.ca;
+    const callerCAs = this.#settings.tls && !namesCA ? defaultCAs() : undefined;
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext, callerCAs];
     if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
     this.#secrets = secrets;
-    const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
+    const settings = { ...this.#settings, callerCAs, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
     const local = this.needsCallerThread ? localOptions(settings.tls) : [];
     if (local.length) settings.tls = { ...settings.tls, ...Object.fromEntries(local.map(([key, value]) => [key, localID(value)])) };
     this.engineFields = { settings: JSON.stringify(settings, replaceBytes), ...(local.length && { localTls: Object.fromEntries(local) }) };
@@ -785,12 +797,31 @@ Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 const node_os = require('node:os');
 const node_timers = require('node:timers');
 const node_net = require('node:net');
-const node_tls = require('node:tls');
+const nodeTls = require('node:tls');
 const node_crypto = require('node:crypto');
 const node_fs = require('node:fs');
 const node_util = require('node:util');
 const node_dns = require('node:dns');
 require('node:path');
+
+function _interopNamespaceDefault(e) {
+  const n = Object.create(null, { [Symbol.toStringTag]: { value: 'Module' } });
+  if (e) {
+    for (const k in e) {
+      if (k !== 'default') {
+        const d = Object.getOwnPropertyDescriptor(e, k);
+        Object.defineProperty(n, k, d.get ? d : {
+          enumerable: true,
+          get: () => e[k]
+        });
+      }
+    }
+  }
+  n.default = e;
+  return Object.freeze(n);
+}
+
+const nodeTls__namespace = /*#__PURE__*/_interopNamespaceDefault(nodeTls);
 
 // The clock of all deadlines, and the lengths of pauses.
 
@@ -1800,7 +1831,7 @@ class Link {
     const target = { host: address.ip, port };
     const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
     const { tls } = credentials;
-    this.#socket = tls ? node_tls.connect({ servername: node_net.isIP(host) ? undefined : host, ...tls, ...target, ALPNProtocols }) : node_net.connect(target);
+    this.#socket = tls ? nodeTls.connect({ servername: node_net.isIP(host) ? undefined : host, ...tls, ...target, ALPNProtocols }) : node_net.connect(target);
     this.#socket.setNoDelay(true).unref(); // callers keep the process alive while they wait
     this.#socket.on(tls ? "secureConnect" : "connect", () => owner.run(() => this.#onConnected()));
     this.#socket.on("data", (chunk) => owner.run(() => this.#onData(chunk)));
@@ -1850,7 +1881,10 @@ class Link {
 
   #onConnected() {
     this.#isConnected = true;
-    if (this.address.isHttpProxy) this.#webSocket = new WebSocket(this.address.endpoint.text, (data) => this.#socket.write(data));
+    if (!this.address.isHttpProxy) return;
+    // Proxies compare Host with a bare name, because browsers leave a default port out.
+    const host = this.address.endpoint.text.replace(this.credentials.tls ? /:443$/ : /:80$/, "");
+    this.#webSocket = new WebSocket(host, (data) => this.#socket.write(data));
   }
 
   /** @param {Buffer} chunk */
@@ -2290,11 +2324,17 @@ function tlsOptions(given) {
   let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && node_util.isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    entry = { given, options: { secureContext: node_tls.createSecureContext(options), ...options } };
+    entry = { given, options: { secureContext: nodeTls__namespace.createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
   return entry.options;
 }
+
+/**
+ * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
+ * @returns {string[] | undefined} The same array until the program changes the CAs.
+ */
+const defaultCAs = () => /** @type {any} */ (nodeTls__namespace).getCACertificates?.();
 
 /** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
 const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\\uFEFF/, "");
@@ -2341,7 +2381,7 @@ class Credentials {
   }
 
   #readTls() {
-    const { tls, tlsFiles, clusterKey } = this.#settings;
+    const { tls, tlsFiles, clusterKey, callerCAs } = this.#settings;
     if (!tls) return undefined;
     const given = { ...tls };
     for (const [option, file] of Object.entries(tlsFiles)) {
@@ -2350,6 +2390,8 @@ class Credentials {
         throw new ConchError("INVALID_ARGUMENT", \`\${file} contains no certificate or key in PEM format\`);
       }
     }
+    // The list lacks the CAs of --use-openssl-ca, which all threads share, so it is used only if it differs.
+    if (callerCAs && !node_util.isDeepStrictEqual(callerCAs, defaultCAs())) given.ca = callerCAs;
     if (clusterKey) {
       given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
       given.servername = clusterServerName;
@@ -3015,6 +3057,7 @@ class Engine {
   #timer;
   #timerAt = Infinity;
   #usedAt = now(); // when the engine last had a task
+  #idleTimeoutMs = idleTimeoutMs;
 
   /** @param {Host} host @param {ReturnType<typeof readSettings>} settings */
   constructor(host, settings) {
@@ -3028,8 +3071,14 @@ class Engine {
     this.router = new Router(this);
   }
 
+  /** Shortens the time for which the engine stays without tasks, until the next task. @param {number} timeoutMs */
+  retireAfter(timeoutMs) {
+    this.#idleTimeoutMs = timeoutMs;
+  }
+
   /** @param {Task} task */
   add(task) {
+    this.#idleTimeoutMs = idleTimeoutMs;
     this.host.tasks.set(task.id, task);
     if (this.router.rejection) this.router.dialSoon(); // the credential may have been replaced
     this.dispatcher.add(task);
@@ -3089,7 +3138,7 @@ class Engine {
     router.flush();
     if (dispatcher.tasks.size) {
       this.#usedAt = time;
-    } else if (time >= this.#usedAt + idleTimeoutMs) {
+    } else if (time >= this.#usedAt + this.#idleTimeoutMs) {
       router.disconnect();
       return this.host.retire(this);
     }
@@ -3765,9 +3814,12 @@ class Host {
   }
 
   /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
-  #disconnect({ client }) {
+  #disconnect({ id, client, lingerMs }) {
     const engine = this.#engines.get(this.#settings);
-    engine?.run(() => {
+    this.emit({ id, type: "disconnected", last: true });
+    if (!engine) return this.flush();
+    engine.run(() => {
+      engine.retireAfter(lingerMs);
       for (const task of engine.dispatcher.tasks) {
         if (task.client === client && task instanceof Closing) task.fail();
         else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
@@ -3836,185 +3888,6 @@ function checkLabels(name, labels) {
   }
 }
 
-// The callers' side of the engine's thread. Commands and events are plain messages, and travel in batches.
-
-
-const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
-
-/** The modules that the engine may require. @type {Record<string, unknown>} */
-const engineModules = { crypto, dns, fs, net, os, path, timers, tls, util };
-
-/** Returns the program of the worker. Only Node gives such a program require, and import would load every lazy part of a module. */
-const workerProgram = () => `
-  import("node:module").then(({ createRequire }) => {
-    const require = createRequire("/");
-    const { port, ...callers } = require("node:worker_threads").workerData;
-    const engine = {};
-    ((exports) => { ${engineText} })(engine);
-    const host = new engine.Host((events) => port.postMessage(events), callers);
-    port.on("message", (batch) => host.receive(batch));
-    port.postMessage([{ id: 0, type: "ready" }]);
-  });`;
-
-/** Runs the engine when it is needed, and passes its events to the callers. */
-class EngineThread {
-  #usesWorker;
-  /** @type {Worker | undefined} */
-  #worker;
-  /** @type {import("node:worker_threads").MessagePort | undefined} */
-  #port;
-  /** @type {((batch: object) => void) | undefined} */
-  #send; // undefined until the engine is ready
-  /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
-  #handle; // keeps the process alive; undefined while no engine runs
-  #retained = 0;
-  #lastID = 0;
-  /** @type {Map<number, (event: any) => void>} */
-  #listeners = new Map();
-  /** @type {object[]} */
-  #commands = [];
-  /** @type {unknown} */
-  #settings; // the last ones that the engine was given
-  /** @type {any[]} */
-  #events = [];
-  #nextEvent = 0; // a listener can call drain, so the position in the events is shared
-
-  /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
-  constructor(usesWorker) {
-    this.#usesWorker = usesWorker;
-  }
-
-  /** Says why the engine may not have run. */
-  get pauseCause() {
-    return this.#usesWorker ? "this process was paused" : "this process was paused or its event loop was blocked";
-  }
-
-  /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
-  start(command, listener) {
-    if (!this.#handle) this.#launch();
-    const id = ++this.#lastID;
-    command.id = id;
-    this.#listeners.set(id, listener);
-    this.post(command);
-    return id;
-  }
-
-  /** Ends a call or a watch, which gets no further event. @param {number} id */
-  cancel(id) {
-    if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
-  }
-
-  /**
-   * Sends a command without events. It uses no timer, because a program's tests may have replaced them.
-   * @param {Record<string, unknown>} command
-   */
-  post(command) {
-    if (!this.#handle) return;
-    // Settings can contain a whole CA bundle, so they travel only when they differ from the last ones.
-    if (command.settings === this.#settings) command.settings = undefined;
-    else this.#settings = command.settings ?? this.#settings;
-    this.#commands.push(command);
-    if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
-  }
-
-  /** Handles the events that have arrived, although the event loop is busy. */
-  drain() {
-    for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
-  }
-
-  /** Keeps the process alive until release. Nothing else does, so a held lock does not. */
-  retain() {
-    this.#retained++;
-    if (this.#retained === 1) this.#handle?.ref();
-  }
-
-  release() {
-    this.#retained--;
-    if (this.#retained === 0) this.#handle?.unref();
-  }
-
-  #flush() {
-    if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
-  }
-
-  #launch() {
-    try {
-      if (this.#usesWorker) this.#launchWorker();
-    } catch {
-      this.#usesWorker = false; // as with --permission, which forbids workers
-    }
-    if (!this.#usesWorker) this.#launchHere();
-    if (!this.#retained) this.#handle?.unref();
-  }
-
-  #launchWorker() {
-    const { port1, port2 } = new MessageChannel();
-    // The worker must not load the program's preloaded modules again.
-    const env = { ...process.env, NODE_OPTIONS: "" };
-    const workerData = { port: port2, labels: processLabels(), pauseCause: this.pauseCause };
-    const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
-    /** @param {string} cause */
-    const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
-    worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
-    port1.on("message", (events) => this.#receive(events)).unref();
-    this.#worker = worker;
-    this.#handle = worker;
-    this.#port = port1;
-  }
-
-  #launchHere() {
-    /** @type {any} */
-    const engine = {};
-    compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
-    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
-    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
-    this.#send = (batch) => host.receive(batch);
-    this.#handle = timers.setInterval(() => {}, maxTimerMs);
-  }
-
-  /** Ends the worker, and fails what is in progress. The next command starts a new worker. @param {string} message */
-  #stop(message) {
-    this.#worker?.terminate();
-    this.#port?.close();
-    this.#worker = undefined;
-    this.#port = undefined;
-    this.#send = undefined;
-    this.#handle = undefined;
-    this.#commands = [];
-    this.#settings = undefined;
-    this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
-  }
-
-  /** @param {any[]} events */
-  #receive(events) {
-    this.#events = this.#nextEvent < this.#events.length ? this.#events.concat(events) : events;
-    if (this.#events === events) this.#nextEvent = 0;
-    while (this.#nextEvent < this.#events.length) {
-      const event = this.#events[this.#nextEvent++];
-      const listener = this.#listeners.get(event.id);
-      if (event.last) this.#listeners.delete(event.id);
-      if (listener) listener(event);
-      else if (!event.id) this.#onHostEvent(event.type);
-    }
-  }
-
-  /** @param {string} type */
-  #onHostEvent(type) {
-    // Commands wait until the worker is ready, because the engine compares the clocks by their time of sending.
-    if (type === "ready") {
-      this.#send = (batch) => this.#port?.postMessage(batch);
-      this.#flush();
-    } else if (this.#worker && !this.#listeners.size) {
-      this.#stop("it was idle");
-    }
-  }
-}
-
-/** The thread that all clients of this module share. */
-const workerThread = new EngineThread(true);
-/** The same for clients whose settings cannot pass to a worker. */
-const callerThread = new EngineThread(false);
-
 // Pauses and cancellation.
 
 
@@ -4074,6 +3947,234 @@ async function pause(ms, signal, background) {
 function nextTurn() {
   return new Promise((resolve) => new MessageChannel().port1.once("close", resolve).close());
 }
+
+// The callers' side of the engine's thread. Commands and events are plain messages, and travel in batches.
+
+
+const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+const maxTurnMs = 20; // for which callers may go from one response to the next without a turn of the event loop
+const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
+
+const workerPauseCause = "this process was paused";
+
+/** The modules that the engine may require. @type {Record<string, unknown>} */
+const engineModules = { crypto, dns, fs, net, os, path, timers, tls: nodeTls, util };
+
+/** Returns the program of the worker. Only Node gives such a program require, and import would load every lazy part of a module. */
+const workerProgram = () => `
+  import("node:module").then(({ createRequire }) => {
+    const require = createRequire("/");
+    const { port, ...callers } = require("node:worker_threads").workerData;
+    const engine = {};
+    ((exports) => { ${engineText} })(engine);
+    const host = new engine.Host((events) => port.postMessage(events), callers);
+    port.on("message", (batch) => host.receive(batch));
+    port.postMessage([{ id: 0, type: "ready" }]);
+  });`;
+
+/** Runs the engine when it is needed, and passes its events to the callers. */
+class EngineThread {
+  #prefersWorker;
+  #launches = 0;
+  /** @type {Worker | undefined} */
+  #worker;
+  /** @type {import("node:worker_threads").MessagePort | undefined} */
+  #port;
+  /** @type {((batch: object) => void) | undefined} */
+  #send; // undefined until the engine is ready
+  /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
+  #handle; // keeps the process alive; undefined while no engine runs
+  #retained = 0;
+  #lastID = 0;
+  /** @type {Map<number, (event: any) => void>} */
+  #listeners = new Map();
+  /** @type {object[]} */
+  #commands = [];
+  /** @type {unknown} */
+  #settings; // the last ones that the engine was given
+  /** @type {any[]} */
+  #events = [];
+  #nextEvent = 0; // a listener can call drain, so the position in the events is shared
+  /** @type {Promise<void> | undefined} */
+  #turn; // that callers are waiting for
+  #turnedAt = -Infinity;
+
+  /** @param {boolean} prefersWorker Otherwise, and if no worker can start, the engine runs on the callers' event loop. */
+  constructor(prefersWorker) {
+    this.#prefersWorker = prefersWorker;
+  }
+
+  /** Says why the engine may not have run. */
+  get pauseCause() {
+    return this.#worker ? workerPauseCause : "this process was paused or its event loop was blocked";
+  }
+
+  /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
+  start(command, listener) {
+    if (!this.#handle) this.#launch();
+    const id = ++this.#lastID;
+    command.id = id;
+    this.#listeners.set(id, listener);
+    this.post(command);
+    return id;
+  }
+
+  /** Ends a call or a watch, which gets no further event. @param {number} id */
+  cancel(id) {
+    if (this.#listeners.delete(id)) this.post({ op: "cancel", id });
+  }
+
+  /**
+   * Sends a command without events. It uses no timer, because a program's tests may have replaced them.
+   * @param {Record<string, unknown>} command
+   */
+  post(command) {
+    if (!this.#handle) return;
+    // Settings can contain a whole CA bundle, so they travel only when they differ from the last ones.
+    if (command.settings === this.#settings) command.settings = undefined;
+    else this.#settings = command.settings ?? this.#settings;
+    this.#commands.push(command);
+    if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
+  }
+
+  /** Handles the events that have arrived, although the event loop is busy. */
+  drain() {
+    for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
+  }
+
+  /**
+   * Returns a promise if a caller must let the event loop turn before it uses a response. While one caller works, the response for
+   * the next arrives, so several callers could otherwise keep all timers, sockets and signal handlers waiting.
+   */
+  yieldIfDue() {
+    if (now() - this.#turnedAt < maxTurnMs) return undefined;
+    this.#turn ??= nextTurn().then(() => {
+      this.#turn = undefined;
+      this.#turnedAt = now();
+    });
+    return this.#turn;
+  }
+
+  /**
+   * Tells the engine that a client is closed. If nothing else needs the worker, it ends. A program that creates a client for each
+   * call would then start a worker for each call, so only the first worker ends at once.
+   * @param {Record<string, unknown>} fields Identify the client and its engine.
+   */
+  async disconnect(fields) {
+    if (!this.#handle) return;
+    this.retain();
+    await new Promise((resolve) => this.start({ op: "disconnect", lingerMs: this.#launches > 1 ? lingerMs : 0, ...fields }, resolve));
+    this.release();
+  }
+
+  /** Keeps the process alive until release. Nothing else does, so a held lock does not. */
+  retain() {
+    this.#retained++;
+    if (this.#retained === 1) this.#handle?.ref();
+  }
+
+  release() {
+    this.#retained--;
+    if (this.#retained === 0) this.#handle?.unref();
+  }
+
+  #flush() {
+    if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
+  }
+
+  #launch() {
+    this.#launches++;
+    if (!this.#prefersWorker) return this.#launchHere();
+    try {
+      this.#launchWorker();
+    } catch {
+      this.#launchHere(); // as with --permission, which forbids workers
+    }
+  }
+
+  #launchWorker() {
+    const { port1, port2 } = new MessageChannel();
+    // The worker must not load the program's preloaded modules again.
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause };
+    const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
+    /** @param {string} cause */
+    const onEnd = (cause) => worker === this.#worker && this.#onWorkerEnd(cause);
+    worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
+    port1.on("message", (events) => this.#receive(events)).unref();
+    this.#worker = worker;
+    this.#handle = worker;
+    this.#port = port1;
+    if (!this.#retained) worker.unref();
+  }
+
+  /** @param {string} cause */
+  #onWorkerEnd(cause) {
+    if (this.#send) return this.#stop(`the client's worker thread has ended: ${cause}`);
+    // Node starts no worker without a working directory or free file descriptors. The commands have not been sent yet.
+    this.#dropEngine();
+    this.#launchHere();
+    this.#flush();
+  }
+
+  #launchHere() {
+    /** @type {any} */
+    const engine = {};
+    compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
+    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
+    const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
+    this.#send = (batch) => host.receive(batch);
+    this.#handle = timers.setInterval(() => {}, maxTimerMs);
+    if (!this.#retained) this.#handle.unref();
+  }
+
+  #dropEngine() {
+    if (this.#worker) this.#worker.terminate();
+    else timers.clearInterval(/** @type {NodeJS.Timeout} */ (this.#handle));
+    this.#port?.close();
+    this.#worker = undefined;
+    this.#port = undefined;
+    this.#send = undefined;
+    this.#handle = undefined;
+  }
+
+  /** Ends the engine, and fails what is in progress. The next command starts a new engine. @param {string} message */
+  #stop(message) {
+    this.#dropEngine();
+    this.#commands = [];
+    this.#settings = undefined;
+    this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
+  }
+
+  /** @param {any[]} events */
+  #receive(events) {
+    this.#events = this.#nextEvent < this.#events.length ? this.#events.concat(events) : events;
+    if (this.#events === events) this.#nextEvent = 0;
+    while (this.#nextEvent < this.#events.length) {
+      const event = this.#events[this.#nextEvent++];
+      const listener = this.#listeners.get(event.id);
+      if (event.last) this.#listeners.delete(event.id);
+      if (listener) listener(event);
+      else if (!event.id) this.#onHostEvent(event.type);
+    }
+  }
+
+  /** @param {string} type */
+  #onHostEvent(type) {
+    // Commands wait until the worker is ready, because the engine compares the clocks by their time of sending.
+    if (type === "ready") {
+      this.#send = (batch) => this.#port?.postMessage(batch);
+      this.#flush();
+    } else if (!this.#listeners.size) {
+      this.#stop("it was idle");
+    }
+  }
+}
+
+/** The thread that all clients of this module share. */
+const workerThread = new EngineThread(true);
+/** The same for clients whose settings cannot pass to a worker. */
+const callerThread = new EngineThread(false);
 
 // Converts the errors and values of the wire protocol for callers.
 
@@ -4193,16 +4294,21 @@ class Core {
     if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, ...this.#config.engineFields });
   }
 
-  /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
-  start(command, listener) {
+  /**
+   * Sends a command to the engine, and returns its ID.
+   * @param {Record<string, unknown>} command @param {(event: any) => void} listener
+   * @param {AsyncResource} [context] The AsyncLocalStorage context of the listener and the logger; by default the current context.
+   */
+  start(command, listener, context = new AsyncResource("conch")) {
     this.refreshSettings();
     command.client = this.#id;
     Object.assign(command, this.#config.engineFields);
-    return this.thread.start(command, (event) => {
+    const handle = (/** @type {any} */ event) => {
       if (event.type !== "log") listener(event);
       else if (event.code) this.warn(event.message, event.code);
       else this.log(event.level ?? "warn", event.message);
-    });
+    };
+    return this.thread.start(command, (event) => context.runInAsyncScope(handle, undefined, event));
   }
 
   /**
@@ -4223,6 +4329,7 @@ class Core {
           reject(signal?.reason);
         });
       });
+      await this.thread.yieldIfDue();
       if (event.failure) throw toError(event.failure);
       return event.result;
     } finally {
@@ -4262,7 +4369,7 @@ class Core {
     }
     await settleWithinGrace(this.#calls);
     await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
-    this.thread.post({ op: "disconnect", client: this.#id, ...this.#config.engineFields });
+    await this.thread.disconnect({ client: this.#id, ...this.#config.engineFields });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
   }
 }
@@ -4313,6 +4420,7 @@ class Hold {
   released = false;
 
   #id;
+  #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #doubt = ""; // why the engine gets no keep-alive acknowledged
@@ -4343,7 +4451,7 @@ class Hold {
     this.fields = fields;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
-    this.#id = core.start(command, (event) => this.#onEvent(event));
+    this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
 
@@ -4419,8 +4527,10 @@ class Hold {
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     const isLoss = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
-    this.#controller?.abort(this.reason);
-    if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+    this.#context.runInAsyncScope(() => {
+      this.#controller?.abort(this.reason);
+      if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+    });
   }
 
   /**
@@ -4544,6 +4654,7 @@ async function acquire(core, options, signal) {
     const hold = new Hold(core, options, waitMs, hasWaited);
     const unsubscribe = onAbort(signal, () => withdrawAborted(hold, core));
     const failed = await hold.decided;
+    await core.thread.yieldIfDue();
     const isGranted = !hold.isOver();
     unsubscribe();
     signal.throwIfAborted();
@@ -5451,6 +5562,7 @@ class Watch {
     thread.retain();
     try {
       for (;;) {
+        await thread.yieldIfDue();
         signal.throwIfAborted();
         const event = this.#events.shift();
         if (event?.type === "values") return this.#accept(event);
@@ -5733,3 +5845,5 @@ async function get(key) {
 }
 
 export { Claim, Client, ConchError, Lost, NotGranted, elect, get, lead, lock, once, resize };
+
+export default { Claim, Client, ConchError, Lost, NotGranted, elect, get, lead, lock, once, resize };

@@ -53,11 +53,15 @@ const bundle = await load("index.mjs", {
 const banner = `${read(client, "src/header.txt")}\n// Generated from the modules in src by make node-client. Do not edit.\n`;
 // Rollup omits a module that has only comments.
 const intro = dropTypeImports(read(client, "src/types.mjs")).replace("export {};", "").trim();
+// The default import of conch.cjs is its exports. Bundlers choose conch.mjs, which therefore has the same default.
+/** @param {import("rollup").RenderedChunk} chunk */
+const defaultExport = ({ exports }) => `\nexport default { ${exports.join(", ")} };`;
 for (const [name, format] of /** @type {const} */ ([
   ["conch.mjs", "es"],
   ["conch.cjs", "cjs"],
 ])) {
-  const { output } = await bundle.generate({ format, banner, intro, generatedCode: "es2015" });
+  const footer = format === "es" ? defaultExport : "";
+  const { output } = await bundle.generate({ format, banner, intro, footer, generatedCode: "es2015" });
   emit(name, output[0].code);
 }
 
@@ -79,5 +83,6 @@ function addTypeSummaries(declarations) {
 
 // The compiler marks each class with the member #private, which the linter takes for an unused one.
 const declarations = `/* oxlint-disable no-unused-private-class-members */\n${addTypeSummaries(read(root, ".cache/types/conch.d.mts"))}`;
-for (const name of ["conch.d.mts", "conch.d.cts"]) emit(name, declarations);
+emit("conch.d.mts", declarations);
+emit("conch.d.cts", declarations.replace(/^declare const _default: [^]*^export default _default;\n/m, ""));
 emit("LICENSE", read(root, "LICENSE")); // npm packs no links

@@ -21,6 +21,7 @@ export async function acquire(core, options, signal) {
     const hold = new Hold(core, options, waitMs, hasWaited);
     const unsubscribe = onAbort(signal, () => withdrawAborted(hold, core));
     const failed = await hold.decided;
+    await core.thread.yieldIfDue();
     const isGranted = !hold.isOver();
     unsubscribe();
     signal.throwIfAborted();

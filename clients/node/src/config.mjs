@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { readOptions } from "./arguments.mjs";
 import { isClusterUrl, parseClusterUrl } from "./cluster-url.mjs";
-import { Credentials } from "./credentials.mjs";
+import { Credentials, defaultCAs } from "./credentials.mjs";
 import { parseEndpoints } from "./endpoint.mjs";
 import { ConchError } from "./errors.mjs";
 
@@ -91,6 +91,8 @@ export function readSettings(given, clientOptions) {
     tls: usesTls ? { ...options.tls } : undefined,
     tlsFiles,
     clusterKey,
+    /** The default CAs of the caller's thread, if no setting names a CA. Config keeps them current. */
+    callerCAs: /** @type {string[] | undefined} */ (undefined),
     /** @type {boolean} */
     insecure: options.insecure ?? /^\s*(true|t|yes|y|on|1)\s*$/i.test(process.env.CONCH_INSECURE ?? ""),
   };
@@ -150,10 +152,12 @@ export class Config {
   refresh() {
     /** @type {{ token?: string, tls?: Record<string, any> }} */
     const { token, tls } = this.#options;
-    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext];
+    const namesCA = tls?.ca || tls?.secureContext || this.#settings.clusterKey || this.#settings.tlsFiles.ca;
+    const callerCAs = this.#settings.tls && !namesCA ? defaultCAs() : undefined;
+    const secrets = [token, tls?.ca, tls?.cert, tls?.key, tls?.pfx, tls?.secureContext, callerCAs];
     if (this.#secrets.length && secrets.every((secret, i) => secret === this.#secrets[i])) return false;
     this.#secrets = secrets;
-    const settings = { ...this.#settings, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
+    const settings = { ...this.#settings, callerCAs, ...(token && { token: String(token) }), ...(tls && { tls: { ...tls } }) };
     const local = this.needsCallerThread ? localOptions(settings.tls) : [];
     if (local.length) settings.tls = { ...settings.tls, ...Object.fromEntries(local.map(([key, value]) => [key, localID(value)])) };
     this.engineFields = { settings: JSON.stringify(settings, replaceBytes), ...(local.length && { localTls: Object.fromEntries(local) }) };

@@ -1,5 +1,6 @@
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
+import { AsyncResource } from "node:async_hooks";
 import { debuglog } from "node:util";
 import { Config } from "./config.mjs";
 import { ConchError, warn } from "./errors.mjs";
@@ -71,16 +72,21 @@ export class Core {
     if (this.#config.refresh()) this.thread.post({ op: "reconfigure", client: this.#id, ...this.#config.engineFields });
   }
 
-  /** Sends a command to the engine, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
-  start(command, listener) {
+  /**
+   * Sends a command to the engine, and returns its ID.
+   * @param {Record<string, unknown>} command @param {(event: any) => void} listener
+   * @param {AsyncResource} [context] The AsyncLocalStorage context of the listener and the logger; by default the current context.
+   */
+  start(command, listener, context = new AsyncResource("conch")) {
     this.refreshSettings();
     command.client = this.#id;
     Object.assign(command, this.#config.engineFields);
-    return this.thread.start(command, (event) => {
+    const handle = (/** @type {any} */ event) => {
       if (event.type !== "log") listener(event);
       else if (event.code) this.warn(event.message, event.code);
       else this.log(event.level ?? "warn", event.message);
-    });
+    };
+    return this.thread.start(command, (event) => context.runInAsyncScope(handle, undefined, event));
   }
 
   /**
@@ -101,6 +107,7 @@ export class Core {
           reject(signal?.reason);
         });
       });
+      await this.thread.yieldIfDue();
       if (event.failure) throw toError(event.failure);
       return event.result;
     } finally {
@@ -140,7 +147,7 @@ export class Core {
     }
     await settleWithinGrace(this.#calls);
     await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
-    this.thread.post({ op: "disconnect", client: this.#id, ...this.#config.engineFields });
+    await this.thread.disconnect({ client: this.#id, ...this.#config.engineFields });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
   }
 }

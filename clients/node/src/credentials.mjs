@@ -2,7 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { createSecureContext } from "node:tls";
+import * as nodeTls from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import { clusterServerName, trustAnchor } from "./cluster-url.mjs";
 import { ConchError } from "./errors.mjs";
@@ -41,11 +41,17 @@ function tlsOptions(given) {
   let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && isDeepStrictEqual(cached.given, given));
   if (!entry) {
     const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    entry = { given, options: { secureContext: createSecureContext(options), ...options } };
+    entry = { given, options: { secureContext: nodeTls.createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
   return entry.options;
 }
+
+/**
+ * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
+ * @returns {string[] | undefined} The same array until the program changes the CAs.
+ */
+export const defaultCAs = () => /** @type {any} */ (nodeTls).getCACertificates?.();
 
 /** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
 const readText = (file) => file && readFileSync(file, "utf8").replace(/^\uFEFF/, "");
@@ -92,7 +98,7 @@ export class Credentials {
   }
 
   #readTls() {
-    const { tls, tlsFiles, clusterKey } = this.#settings;
+    const { tls, tlsFiles, clusterKey, callerCAs } = this.#settings;
     if (!tls) return undefined;
     const given = { ...tls };
     for (const [option, file] of Object.entries(tlsFiles)) {
@@ -101,6 +107,8 @@ export class Credentials {
         throw new ConchError("INVALID_ARGUMENT", `${file} contains no certificate or key in PEM format`);
       }
     }
+    // The list lacks the CAs of --use-openssl-ca, which all threads share, so it is used only if it differs.
+    if (callerCAs && !isDeepStrictEqual(callerCAs, defaultCAs())) given.ca = callerCAs;
     if (clusterKey) {
       given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
       given.servername = clusterServerName;

@@ -1,5 +1,6 @@
 // The caller's side of one acquisition, from its request to its release. The engine's Session does the rest.
 
+import { AsyncResource } from "node:async_hooks";
 import { now } from "./clock.mjs";
 import { Lost, hasCode } from "./errors.mjs";
 import { lossyValue } from "./wire.mjs";
@@ -51,6 +52,7 @@ export class Hold {
   released = false;
 
   #id;
+  #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #doubt = ""; // why the engine gets no keep-alive acknowledged
@@ -81,7 +83,7 @@ export class Hold {
     this.fields = fields;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
-    this.#id = core.start(command, (event) => this.#onEvent(event));
+    this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
 
@@ -157,8 +159,10 @@ export class Hold {
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     const isLoss = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
-    this.#controller?.abort(this.reason);
-    if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+    this.#context.runInAsyncScope(() => {
+      this.#controller?.abort(this.reason);
+      if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+    });
   }
 
   /**

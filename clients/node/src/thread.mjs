@@ -15,8 +15,13 @@ import { now } from "./clock.mjs";
 import { engineText } from "./engine-text.mjs";
 import { messageOf } from "./errors.mjs";
 import { processLabels } from "./labels.mjs";
+import { nextTurn } from "./timing.mjs";
 
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+const maxTurnMs = 20; // for which callers may go from one response to the next without a turn of the event loop
+const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
+
+const workerPauseCause = "this process was paused";
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
 const engineModules = { crypto, dns, fs, net, os, path, timers, tls, util };
@@ -35,7 +40,8 @@ const workerProgram = () => `
 
 /** Runs the engine when it is needed, and passes its events to the callers. */
 export class EngineThread {
-  #usesWorker;
+  #prefersWorker;
+  #launches = 0;
   /** @type {Worker | undefined} */
   #worker;
   /** @type {import("node:worker_threads").MessagePort | undefined} */
@@ -55,15 +61,18 @@ export class EngineThread {
   /** @type {any[]} */
   #events = [];
   #nextEvent = 0; // a listener can call drain, so the position in the events is shared
+  /** @type {Promise<void> | undefined} */
+  #turn; // that callers are waiting for
+  #turnedAt = -Infinity;
 
-  /** @param {boolean} usesWorker Otherwise the engine runs on the callers' event loop. */
-  constructor(usesWorker) {
-    this.#usesWorker = usesWorker;
+  /** @param {boolean} prefersWorker Otherwise, and if no worker can start, the engine runs on the callers' event loop. */
+  constructor(prefersWorker) {
+    this.#prefersWorker = prefersWorker;
   }
 
   /** Says why the engine may not have run. */
   get pauseCause() {
-    return this.#usesWorker ? "this process was paused" : "this process was paused or its event loop was blocked";
+    return this.#worker ? workerPauseCause : "this process was paused or its event loop was blocked";
   }
 
   /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
@@ -99,6 +108,31 @@ export class EngineThread {
     for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
   }
 
+  /**
+   * Returns a promise if a caller must let the event loop turn before it uses a response. While one caller works, the response for
+   * the next arrives, so several callers could otherwise keep all timers, sockets and signal handlers waiting.
+   */
+  yieldIfDue() {
+    if (now() - this.#turnedAt < maxTurnMs) return undefined;
+    this.#turn ??= nextTurn().then(() => {
+      this.#turn = undefined;
+      this.#turnedAt = now();
+    });
+    return this.#turn;
+  }
+
+  /**
+   * Tells the engine that a client is closed. If nothing else needs the worker, it ends. A program that creates a client for each
+   * call would then start a worker for each call, so only the first worker ends at once.
+   * @param {Record<string, unknown>} fields Identify the client and its engine.
+   */
+  async disconnect(fields) {
+    if (!this.#handle) return;
+    this.retain();
+    await new Promise((resolve) => this.start({ op: "disconnect", lingerMs: this.#launches > 1 ? lingerMs : 0, ...fields }, resolve));
+    this.release();
+  }
+
   /** Keeps the process alive until release. Nothing else does, so a held lock does not. */
   retain() {
     this.#retained++;
@@ -115,28 +149,38 @@ export class EngineThread {
   }
 
   #launch() {
+    this.#launches++;
+    if (!this.#prefersWorker) return this.#launchHere();
     try {
-      if (this.#usesWorker) this.#launchWorker();
+      this.#launchWorker();
     } catch {
-      this.#usesWorker = false; // as with --permission, which forbids workers
+      this.#launchHere(); // as with --permission, which forbids workers
     }
-    if (!this.#usesWorker) this.#launchHere();
-    if (!this.#retained) this.#handle?.unref();
   }
 
   #launchWorker() {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
     const env = { ...process.env, NODE_OPTIONS: "" };
-    const workerData = { port: port2, labels: processLabels(), pauseCause: this.pauseCause };
+    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause };
     const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
-    const onEnd = (cause) => worker === this.#worker && this.#stop(`the client's worker thread has ended: ${cause}`);
+    const onEnd = (cause) => worker === this.#worker && this.#onWorkerEnd(cause);
     worker.on("error", (error) => onEnd(messageOf(error))).on("exit", (code) => onEnd(`exit code ${code}`));
     port1.on("message", (events) => this.#receive(events)).unref();
     this.#worker = worker;
     this.#handle = worker;
     this.#port = port1;
+    if (!this.#retained) worker.unref();
+  }
+
+  /** @param {string} cause */
+  #onWorkerEnd(cause) {
+    if (this.#send) return this.#stop(`the client's worker thread has ended: ${cause}`);
+    // Node starts no worker without a working directory or free file descriptors. The commands have not been sent yet.
+    this.#dropEngine();
+    this.#launchHere();
+    this.#flush();
   }
 
   #launchHere() {
@@ -147,16 +191,22 @@ export class EngineThread {
     const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
     this.#send = (batch) => host.receive(batch);
     this.#handle = timers.setInterval(() => {}, maxTimerMs);
+    if (!this.#retained) this.#handle.unref();
   }
 
-  /** Ends the worker, and fails what is in progress. The next command starts a new worker. @param {string} message */
-  #stop(message) {
-    this.#worker?.terminate();
+  #dropEngine() {
+    if (this.#worker) this.#worker.terminate();
+    else timers.clearInterval(/** @type {NodeJS.Timeout} */ (this.#handle));
     this.#port?.close();
     this.#worker = undefined;
     this.#port = undefined;
     this.#send = undefined;
     this.#handle = undefined;
+  }
+
+  /** Ends the engine, and fails what is in progress. The next command starts a new engine. @param {string} message */
+  #stop(message) {
+    this.#dropEngine();
     this.#commands = [];
     this.#settings = undefined;
     this.#receive(Array.from(this.#listeners.keys(), (id) => ({ id, type: "failed", failure: { code: "INTERNAL", message }, last: true })));
@@ -181,7 +231,7 @@ export class EngineThread {
     if (type === "ready") {
       this.#send = (batch) => this.#port?.postMessage(batch);
       this.#flush();
-    } else if (this.#worker && !this.#listeners.size) {
+    } else if (!this.#listeners.size) {
       this.#stop("it was idle");
     }
   }

@@ -76,6 +76,7 @@ export class Watch {
     thread.retain();
     try {
       for (;;) {
+        await thread.yieldIfDue();
         signal.throwIfAborted();
         const event = this.#events.shift();
         if (event?.type === "values") return this.#accept(event);

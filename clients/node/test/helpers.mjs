@@ -1,7 +1,9 @@
 // What the tests of the client share.
 
-import { execFileSync } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 
 /** Waits until a condition is true. */
 export async function until(condition) {
@@ -10,6 +12,17 @@ export async function until(condition) {
 
 /** Runs n calls at the same time. */
 export const times = (n, call) => Promise.all(Array.from({ length: n }, (_, i) => call(i)));
+
+/** Runs the body of an async function in a new process, with the module conch and a client of a node. */
+export function runProgram(node, body, { flags = [], env = {}, shell = "" } = {}) {
+  const program = `
+    const conch = require(${JSON.stringify(fileURLToPath(new URL("../conch.cjs", import.meta.url)))});
+    const client = new conch.Client("${node.endpoint}");
+    const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+    (async () => { ${body} })();`;
+  const command = ["-c", `${shell}\nexec "$@"`, "sh", process.execPath, ...flags, "-e", program];
+  return promisify(execFile)("sh", command, { env: { ...process.env, ...env } });
+}
 
 /** Runs the conch command that the variable CONCH names. */
 export const cli = (...args) => execFileSync(process.env.CONCH, args.map(String));

@@ -32,6 +32,7 @@ export class Engine {
   #timer;
   #timerAt = Infinity;
   #usedAt = now(); // when the engine last had a task
+  #idleTimeoutMs = idleTimeoutMs;
 
   /** @param {Host} host @param {ReturnType<typeof readSettings>} settings */
   constructor(host, settings) {
@@ -45,8 +46,14 @@ export class Engine {
     this.router = new Router(this);
   }
 
+  /** Shortens the time for which the engine stays without tasks, until the next task. @param {number} timeoutMs */
+  retireAfter(timeoutMs) {
+    this.#idleTimeoutMs = timeoutMs;
+  }
+
   /** @param {Task} task */
   add(task) {
+    this.#idleTimeoutMs = idleTimeoutMs;
     this.host.tasks.set(task.id, task);
     if (this.router.rejection) this.router.dialSoon(); // the credential may have been replaced
     this.dispatcher.add(task);
@@ -106,7 +113,7 @@ export class Engine {
     router.flush();
     if (dispatcher.tasks.size) {
       this.#usedAt = time;
-    } else if (time >= this.#usedAt + idleTimeoutMs) {
+    } else if (time >= this.#usedAt + this.#idleTimeoutMs) {
       router.disconnect();
       return this.host.retire(this);
     }

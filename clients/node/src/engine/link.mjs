@@ -122,7 +122,10 @@ export class Link {
 
   #onConnected() {
     this.#isConnected = true;
-    if (this.address.isHttpProxy) this.#webSocket = new WebSocket(this.address.endpoint.text, (data) => this.#socket.write(data));
+    if (!this.address.isHttpProxy) return;
+    // Proxies compare Host with a bare name, because browsers leave a default port out.
+    const host = this.address.endpoint.text.replace(this.credentials.tls ? /:443$/ : /:80$/, "");
+    this.#webSocket = new WebSocket(host, (data) => this.#socket.write(data));
   }
 
   /** @param {Buffer} chunk */

@@ -111,9 +111,12 @@ export class Host {
   }
 
   /** Ends the watches and overdue releases of a closed client, and the connections that nobody else uses. @param {Command} command */
-  #disconnect({ client }) {
+  #disconnect({ id, client, lingerMs }) {
     const engine = this.#engines.get(this.#settings);
-    engine?.run(() => {
+    this.emit({ id, type: "disconnected", last: true });
+    if (!engine) return this.flush();
+    engine.run(() => {
+      engine.retireAfter(lingerMs);
       for (const task of engine.dispatcher.tasks) {
         if (task.client === client && task instanceof Closing) task.fail();
         else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });

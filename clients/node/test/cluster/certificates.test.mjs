@@ -1,14 +1,14 @@
 import assert from "node:assert";
 import { execFile } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { checkServerIdentity, createSecureContext } from "node:tls";
+import tls, { checkServerIdentity, createSecureContext } from "node:tls";
 import { promisify } from "node:util";
 import { Client } from "../../conch.mjs";
 import { startFakeNode } from "../fake-node.mjs";
-import { cli } from "../helpers.mjs";
+import { cli, runProgram } from "../helpers.mjs";
 
 /** Creates certificates, and returns a function that gives the TLS options of n1 or n2. */
 function createCertificates(t) {
@@ -32,6 +32,21 @@ test("clients share a TLS connection only if their certificates are the same", a
     assert.deepEqual(await seenBy("n1"), first);
     assert.notEqual((await seenBy("n2"))[0], first[0]);
   }
+});
+
+test("the worker trusts the default CAs of the main thread", { skip: !tls.setDefaultCACertificates }, async (t) => {
+  const certificates = createCertificates(t)("n1");
+  const node = await startFakeNode(t, {}, certificates);
+  const file = join(tmpdir(), `conch-ca-${process.pid}.pem`);
+  writeFileSync(file, certificates.ca);
+  t.after(() => rmSync(file));
+  const get = `console.log(await new conch.Client("${node.endpoint}", { tls: {} }).get("key").catch((error) => error.code));`;
+  const trust = (list) => `tls.setDefaultCACertificates(${list});`;
+  const [changed, system] = await Promise.all([
+    runProgram(node, trust(JSON.stringify([String(certificates.ca)])) + get + trust("tls.rootCertificates") + get),
+    runProgram(node, get, { flags: ["--use-system-ca"], env: { SSL_CERT_FILE: file } }),
+  ]);
+  assert.deepEqual([changed.stdout, system.stdout], ["value\nUNAVAILABLE\n", "value\n"]);
 });
 
 test("NODE_TLS_REJECT_UNAUTHORIZED does not send the URL's token to a server without the cluster key", async (t) => {
