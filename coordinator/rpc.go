@@ -194,6 +194,8 @@ func (r *rpcConn) writeUnaryResult(result any, err error) {
 func (r *rpcConn) serveStream(ctx context.Context, s *cellServer) {
 	st := s.newStream(r.caller())
 	st.conn, st.packets, st.cellErr = r.conn, r.out, r.cellErr
+	st.out.PrioritizeSessions()
+	_ = r.conn.LimitUnsent() // This fails only for a broken connection, which the reader notices.
 	s.openStreams.Add(1)
 	s.cfg.load.RemoteStreams.Add(1)
 	defer s.cfg.load.RemoteStreams.Add(-1)

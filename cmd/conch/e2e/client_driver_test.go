@@ -149,7 +149,9 @@ func startDriverProcess(t *testing.T, endpoints []string, clients, client string
 	}
 	go func() {
 		defer close(p.lines)
-		for lines := bufio.NewScanner(out); lines.Scan(); {
+		lines := bufio.NewScanner(out)
+		lines.Buffer(nil, 2<<20) // A line can have the largest value.
+		for lines.Scan() {
 			p.lines <- lines.Text()
 		}
 	}()

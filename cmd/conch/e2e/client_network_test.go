@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"bytes"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,6 +40,8 @@ var clientFaults = []clientFault{
 	{"grant in outage", false, false, leavesNoLockAfterOutage},
 	{"release in outage", false, false, completesReleaseAfterOutage},
 	{"large value on slow link", true, false, sendsLargeValueOnce},
+	{"large reads on slow link", true, false, keepsLockDuringLargeReads},
+	{"large watch on slow link", false, false, keepsLockDuringLargeWatch},
 }
 
 // TestClientsSurviveNetworkFaults gives each client each fault. The four clients run at the same time, on proxies of their own.
@@ -244,5 +248,50 @@ func sendsLargeValueOnce(t *testing.T, f *faultedClient) {
 	f.eachProxy(func(proxy *faultproxy.Proxy) { forwarded += proxy.ForwardedBytes() })
 	if forwarded > size*11/10 {
 		t.Errorf("the client and the nodes exchanged %d bytes, want about one copy of the value's %d", forwarded, size)
+	}
+}
+
+// At 5 Mbit/s, slowValueBytes take as long as the largest value at 10 Mbit/s, and slowValues of them outlast a holder's deadline.
+const (
+	slowValues     = 16
+	slowValueBytes = 700_000
+)
+
+func (f *faultedClient) putLargeValue(t *testing.T, letter byte) {
+	_, err := f.operator.Put(t.Context(), f.name+"/large", bytes.Repeat([]byte{letter}, slowValueBytes))
+	must(t, err)
+}
+
+// keepsLockDuringLargeReads reads a large value with many callers at once.
+func keepsLockDuringLargeReads(t *testing.T, f *faultedClient) {
+	f.putLargeValue(t, 'x')
+	f.hold(t, sdk.DefaultTTL)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Throttle) })
+	for i := range slowValues {
+		must(t, f.sendRequest(fmt.Sprint("reader", i), driverCall{"do": "get", "key": f.name + "/large"}))
+	}
+	for i := range slowValues {
+		if value, err := f.readResponse(fmt.Sprint("reader", i)); len(value) != slowValueBytes {
+			t.Errorf("read %d gives %.200q with the error %v, want the value's %d bytes", i, value, err, slowValueBytes)
+		}
+	}
+	f.mustKeep(t, "held", time.Second)
+}
+
+// keepsLockDuringLargeWatch watches a large value that changes faster than the link can carry it.
+func keepsLockDuringLargeWatch(t *testing.T, f *faultedClient) {
+	f.hold(t, sdk.DefaultTTL)
+	f.mustCall(t, "watcher", driverCall{"do": "watch", "key": f.name + "/large"}, "started")
+	_, err := f.waitForValues("watcher", "connected")
+	must(t, err)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Throttle) })
+	for i := range byte(slowValues) {
+		f.putLargeValue(t, 'a'+i)
+	}
+	f.mustKeep(t, "held", sdk.DefaultTTL+sdk.DefaultLockDelay)
+	var forwarded int64
+	f.eachProxy(func(proxy *faultproxy.Proxy) { forwarded += proxy.ForwardedBytes() })
+	if forwarded < slowValues*slowValueBytes/2 {
+		t.Errorf("the watch received %d bytes, want enough to fill the link", forwarded)
 	}
 }

@@ -15,6 +15,9 @@ const (
 	// response.
 	targetFrameBytes = 1 << 20
 	MaxResponse      = service.MaxResponseBytes
+	// targetDataFrameBytes replaces targetFrameBytes for data that others may overtake. A client reads only whole frames, so an
+	// acknowledgement waits for all of its own frame, and for the rest of the frame before it.
+	targetDataFrameBytes = 128 << 10
 )
 
 // guaranteedQueueBytes is how much may be queued for a client even when the node's response budget is exhausted.
@@ -24,6 +27,9 @@ const guaranteedQueueBytes = 256 << 10
 //
 // Responses count until they are written. Beyond the limit, the outbox drops all responses and the stream ends. So a slow
 // client delays no other client, and its queue is bounded.
+//
+// After [Outbox.PrioritizeSessions], data waits in a queue of its own. All messages about sessions and claims keep their order, because
+// an acknowledged keep-alive must never overtake the loss of a grant.
 type Outbox struct {
 	limit    int // the largest allowed value of the field bytes
 	budget   *ResponseBudget
@@ -31,10 +37,10 @@ type Outbox struct {
 	wake     chan struct{} // has an element when there is something to write
 
 	mu                sync.Mutex
-	tenant            string // the tenant to which counted is charged
-	budgetedBytes     int    // bytes that are counted in budget
-	queue             []*api.Response
-	sizes             []int      // encoded size of each response in queue
+	tenant            string        // the tenant to which counted is charged
+	budgetedBytes     int           // bytes that are counted in budget
+	urgent, data      responseQueue // data is empty unless prioritizes is set
+	prioritizes       bool
 	bytes             int        // total size of the responses that are queued or being written
 	bytesBeingWritten int        // the part of bytes that is being written
 	ended             *api.Error // why the stream ends; nil while responses can be added
@@ -45,6 +51,32 @@ type Outbox struct {
 // NewOutbox returns an outbox for up to limit bytes, which it charges to the tenant that tenantOf names.
 func NewOutbox(limit int, budget *ResponseBudget, tenantOf func() string) *Outbox {
 	return &Outbox{limit: limit, budget: budget, tenantOf: tenantOf, wake: make(chan struct{}, 1)}
+}
+
+// PrioritizeSessions lets all other responses overtake watch events and large results. On a slow link, a client's own reads would
+// otherwise delay the acknowledgements of its keep-alives until it loses its locks. It is not for frontends, whose
+// protocols promise an order.
+func (o *Outbox) PrioritizeSessions() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.prioritizes = true
+}
+
+// maxUrgentResultBytes is the size up to which the result of a read does not wait behind data. Clients probe a node with such reads.
+const maxUrgentResultBytes = 1 << 10
+
+// isDataLocked reports whether other responses may overtake a response of the given size.
+func (o *Outbox) isDataLocked(r *api.Response, size int) bool {
+	switch r.Result.(type) {
+	case *api.Response_Watch:
+		return true
+	case *api.Response_Range, *api.Response_Txn, *api.Response_ListLocks, *api.Response_ListElections, *api.Response_ListSessions,
+		*api.Response_LockHistory, *api.Response_ElectionHistory, *api.Response_Audit:
+		return size > maxUrgentResultBytes
+	case nil: // The error that ends a watch follows the watch's events.
+		return len(o.data.responses) > 0
+	}
+	return false
 }
 
 // updateBudgetLocked reports the unwritten bytes to the budget, rounded down to a multiple of SmallResponse.
@@ -79,13 +111,16 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 			Message: "stream closed: the client did not read its responses, and the send buffer is full",
 		}
 		o.overflowed = true
-		o.queue, o.sizes = nil, nil
+		o.urgent, o.data = responseQueue{}, responseQueue{}
 		o.bytes = o.bytesBeingWritten
 		o.updateBudgetLocked()
 		return true
 	}
-	o.queue = append(o.queue, r)
-	o.sizes = append(o.sizes, size)
+	if o.prioritizes && o.isDataLocked(r, size) {
+		o.data.push(r, size)
+	} else {
+		o.urgent.push(r, size)
+	}
 	o.bytes += size
 	o.updateBudgetLocked()
 	return false
@@ -125,7 +160,7 @@ func (o *Outbox) Close() {
 	if o.ended == nil {
 		o.ended = apierror.Unavailable("the stream is closed")
 	}
-	o.queue, o.sizes, o.bytes, o.bytesBeingWritten = nil, nil, 0, 0
+	o.urgent, o.data, o.bytes, o.bytesBeingWritten = responseQueue{}, responseQueue{}, 0, 0
 	o.updateBudgetLocked()
 }
 
@@ -134,23 +169,10 @@ func (o *Outbox) Close() {
 func (o *Outbox) Take(into []*api.Response) (list []*api.Response, ended *api.Error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	n, size := 0, 0
-	for n < len(o.queue) && (n == 0 || size+o.sizes[n] <= targetFrameBytes) {
-		size += o.sizes[n]
-		n++
-	}
-	list = append(into, o.queue[:n]...)
-	clear(o.queue[:n])
-	if n == len(o.queue) {
-		o.queue, o.sizes = o.queue[:0], o.sizes[:0]
-		if cap(o.queue) > 4096 {
-			o.queue, o.sizes = nil, nil // so that one burst does not hold memory forever
-		}
-	} else {
-		o.queue, o.sizes = o.queue[n:], o.sizes[n:]
-	}
+	list, size := o.urgent.take(into, 0, targetFrameBytes)
+	list, size = o.data.take(list, size, targetDataFrameBytes)
 	o.bytesBeingWritten = size
-	if n == 0 {
+	if size == 0 {
 		return list, o.ended
 	}
 	return list, nil
@@ -199,3 +221,36 @@ func (o *Outbox) Bytes() int {
 
 // Ready returns a channel that has an element when Take may return something new.
 func (o *Outbox) Ready() <-chan struct{} { return o.wake }
+
+// responseQueue is a FIFO queue of responses.
+type responseQueue struct {
+	responses []*api.Response
+	sizes     []int // the encoded size of each response
+}
+
+// maxReusedQueueSlots is the largest capacity that an empty queue keeps, so that one burst does not hold memory forever.
+const maxReusedQueueSlots = 4096
+
+func (q *responseQueue) push(r *api.Response, size int) {
+	q.responses, q.sizes = append(q.responses, r), append(q.sizes, size)
+}
+
+// take moves as many responses as fit into a frame that has size of its target bytes so far. An empty frame takes any response.
+func (q *responseQueue) take(frame []*api.Response, size, target int) ([]*api.Response, int) {
+	n := 0
+	for n < len(q.responses) && (size == 0 || size+q.sizes[n] <= target) {
+		size += q.sizes[n]
+		n++
+	}
+	frame = append(frame, q.responses[:n]...)
+	clear(q.responses[:n])
+	switch {
+	case n < len(q.responses):
+		q.responses, q.sizes = q.responses[n:], q.sizes[n:]
+	case cap(q.responses) > maxReusedQueueSlots:
+		*q = responseQueue{}
+	default:
+		q.responses, q.sizes = q.responses[:0], q.sizes[:0]
+	}
+	return frame, size
+}

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -45,5 +46,37 @@ func TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues(t *testing.T) 
 	}
 	if proto.Size(response(1)) == 0 {
 		t.Error("the test's response encodes to 0 bytes, want more")
+	}
+}
+
+func TestMessagesAboutSessionsOvertakeDataInTheirOwnOrder(t *testing.T) {
+	large := &api.RangeResponse{Kvs: []*api.KeyValue{{Value: make([]byte, targetFrameBytes)}}}
+	responses := []*api.Response{
+		{Id: 1, Result: &api.Response_Range{Range: large}},
+		{Id: 2, Result: &api.Response_Watch{Watch: &api.WatchResponse{}}},
+		{Id: 2, Error: &api.Error{Code: api.Code_PERMISSION_DENIED}},
+		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{}}},
+		{Id: 3, Result: &api.Response_Range{Range: &api.RangeResponse{}}},
+		{Result: &api.Response_Alive{Alive: &api.Alive{}}},
+	}
+	for prioritizes, want := range map[bool][]int{false: {0, 1, 2, 3, 4, 5}, true: {3, 4, 5, 0, 1, 2}} {
+		o := NewOutbox(8<<20, new(ResponseBudget), func() string { return "me" })
+		if prioritizes {
+			o.PrioritizeSessions()
+		}
+		for _, r := range responses {
+			o.Add(r)
+		}
+		var order []int
+		for o.Bytes() > 0 {
+			frame, _ := o.Take(nil)
+			for _, r := range frame {
+				order = append(order, slices.Index(responses, r))
+			}
+			o.Written()
+		}
+		if !slices.Equal(order, want) {
+			t.Errorf("with priorities %t, the responses leave in the order %v, want %v", prioritizes, order, want)
+		}
 	}
 }
