@@ -337,11 +337,18 @@ class NotGranted(ConchError):
 
 
 class Lost(ConchError):
-    """The lock or the leadership is no longer held, and another client may have it. Stop the work that it protects."""
+    """The lock or the leadership is no longer held, and another client may have it. Stop the work that it protects.
+
+    A call that waits for a lock raises Lost only for an enclosing lock or leadership.
+    """
 
 
 def _invalid(name: str, problem: str) -> ConchError:
     return ConchError("INVALID_ARGUMENT", f"{name}: {problem}")
+
+
+def _wait_timed_out(name: str) -> NotGranted:
+    return NotGranted("WAIT_TIMED_OUT", f"{name}: it was not granted in time, and the cluster has not responded")
 
 
 def _client_closed() -> ConchError:
@@ -1689,6 +1696,8 @@ class _Renewable(Protocol):
 
     def is_known_to(self, link: _Link) -> bool: ...
 
+    def skips_renewal(self) -> bool: ...
+
     def on_alive(self, sent: float) -> None: ...
 
     def on_claim_event(self, event: _Message) -> None: ...
@@ -1742,14 +1751,15 @@ class _Renewals:
             self._is_lasting = self._is_lasting and bool(self.sessions)
 
     def renew_soon(self, session: _Renewable) -> None:
-        self._urgent[session] = None
+        if self.sessions.get(session.id) is session:
+            self._urgent[session] = None
 
     def renew_all(self, link: _Link, now: float, min_age: float = 0) -> None:
         """Start a round for each TTL, unless its last round began less than this part of the TTL ago."""
         for ttl, group in self._groups.items():
             if now - group.round_began >= min_age * ttl:
                 group.round_began, group.due = now, now + ttl / 6
-                self._send(link, group.sessions, now)
+                self._send(link, [s for s in group.sessions if not s.skips_renewal()], now)
 
     def tick(self, link: Optional[_Link], now: float) -> float:
         """Send the keep-alives that are due, and return when the next ones are. A new link starts with a round of its own."""
@@ -1764,7 +1774,8 @@ class _Renewals:
                 else:
                     group.due = group.round_began + ttl / 3
                 if link:  # a node loses the keep-alives that it has forwarded to a leader which then fails
-                    self._send(link, [s for s in group.sessions if s.acknowledged < group.round_began - 0.001], now)
+                    unacknowledged = [s for s in group.sessions if s.acknowledged < group.round_began - 0.001]
+                    self._send(link, [s for s in unacknowledged if not s.skips_renewal()], now)
             due = min(due, group.due)
         return due
 
@@ -1986,7 +1997,7 @@ def _describe_error(error: BaseException) -> str:
 _PROBE_INTERVAL = 3.0
 _SLOW_REQUEST = 0.25  # the age of a request at which the node is probed
 _FIRST_PROBE_TIMEOUT = 0.25  # on a new client's first connection, if there is another address
-_PROBE_TIMEOUT, _MAX_PROBE_TIMEOUT = 1.0, 4.0  # the second is for a node whose last probe was slow
+_MIN_PROBE_TIMEOUT, _PROBE_TIMEOUT, _MAX_PROBE_TIMEOUT = 0.5, 1.0, 4.0  # the last is for a node whose last probe was slow
 _MIN_STEP = 0.25  # between two dials of a search, and before a rejected probe is repeated
 _BALANCER_STEP = 0.2  # between two dials of a lone address, which may lead to another node each time
 _MAX_BALANCER_LINKS = 12
@@ -1995,6 +2006,9 @@ _STANDBY_DELAY, _MAX_STANDBY_DELAY = 3.0, 300.0  # on average; the delay grows w
 _STANDBY_CHECK = 30.0  # less than the idle timeouts of nodes and of common load balancers
 _RETURN_INTERVAL = 30.0
 _STALL_PAUSE = 3.0  # after a stall, in which no optional link is dialed or probed: each system call may cost another stall
+
+_REJECTED_PAUSE = 2.0  # at most, before an address is dialed again whose node has rejected Hello with one of these codes:
+_PERMANENT_REJECTIONS = "UNAUTHENTICATED", "PERMISSION_DENIED", "CELL_NOT_FOUND", "INVALID_ARGUMENT"
 
 
 class _Traffic(Protocol):
@@ -2037,6 +2051,7 @@ class _Router:
         self._may_pipeline = True  # requests may travel behind the next Hello
         self._has_timed_out = False  # a link of this search has; a lone address then gets one attempt at a time
         self._dial_at = -math.inf
+        self._rejected_link: Optional[_Link] = None  # whose address pauses, unless the credential changes
         self._standby_at, self._standby_delay = math.inf, _STANDBY_DELAY
         self._return_at = math.inf
         self._return_link: Optional[_Link] = None  # to a better endpoint; it becomes current when it answers
@@ -2112,7 +2127,7 @@ class _Router:
 
     def _overdue_at(self, link: _Link, now: float) -> float:
         asked = max(link.asked or now, self.resumed)
-        timeout = max(_MIN_STEP, min(_PROBE_TIMEOUT, self._demand.shortest_ttl() / 10))
+        timeout = max(_MIN_PROBE_TIMEOUT, min(_PROBE_TIMEOUT, self._demand.shortest_ttl() / 10))
         if link.answered is None and len(self._addresses.current(now)) + len(self._addresses.endpoints) > 2:
             return asked + _FIRST_PROBE_TIMEOUT
         overdue_at = asked + min(_MAX_PROBE_TIMEOUT, max(timeout, 2 * link.latency))
@@ -2129,6 +2144,8 @@ class _Router:
             self._dial_at = now + (2 * self._step(now) if standbys else 0)  # the standby may have to wait for an election
         if now < self._dial_at:
             return self._dial_at
+        if self._rejected_link and self.has_new_credential(self._rejected_link):
+            self._rejected_link.address.retry_at, self._rejected_link = now, None
         addresses, busy = self._addresses.current(now), [link.address for link in self.links]
         free = [address for address in addresses if address not in busy]
         if not free and len(self._addresses.endpoints) == 1 and self._may_add_link():
@@ -2243,6 +2260,7 @@ class _Router:
         if link is self.current:
             self.failing_since, self.rejection, self._has_timed_out, self._may_pipeline = None, None, False, True
             self._silences.clear()
+            self._rejected_link = None
             self._has_tls_mismatch = False
             self._note_serving(link, now)
         self._close_surplus_links()
@@ -2295,7 +2313,7 @@ class _Router:
         # A link that has worked may have been closed for being idle. After a node's failure, its clients arrive at different times.
         address.retry_at = now + (_random.uniform(0, 0.05) if link and link.answered else _random.uniform(0.1, 0.5))
         if isinstance(error, ConchError):
-            self._record_rejection(address, error, was_accepted)
+            self._record_rejection(address, error, link)
             return
         if isinstance(error, _HTTPResponse) and not address.is_http_proxy:
             address.is_http_proxy, address.tried, address.retry_at = True, -math.inf, now
@@ -2308,14 +2326,14 @@ class _Router:
         if not self._serving and _WRONG_KEY in self._silences.values() and len(self._silences) == len(self._addresses.endpoints):
             self._traffic.reject_all(self.describe_failure())
 
-    def _record_rejection(self, address: _Address, error: ConchError, was_accepted: bool) -> None:
+    def _record_rejection(self, address: _Address, error: ConchError, link: Optional[_Link]) -> None:
         self.rejection = error
         if error.code == "CELL_ELSEWHERE":
             self._silences[address.endpoint] = error.message
             named = [e for e in error.details.get("endpoints", []) if re.fullmatch(r"\S+:\d+", e)]
             self._addresses.redirect(_read_endpoints(",".join(named)) if named else [])
-        elif not _is_transient(error) and not was_accepted:  # an accepted credential may have been replaced, so the next link decides
-            address.retry_at = _now() + _jitter(1.0)
+        elif error.code in _PERMANENT_REJECTIONS and not (link and link.node):  # after an accepted Hello, the next link decides
+            address.retry_at, self._rejected_link = _now() + _jitter(_REJECTED_PAUSE), link
             if not self.current:
                 self._traffic.reject_all(error)
 
@@ -2427,7 +2445,7 @@ class _Dispatcher:
         self.inspect_at = -math.inf  # when the engine next checks the timeouts of all tasks and holds
         self.separate_until = -math.inf  # until when sessions open without their claims
         self.background_closes: Dict[_Task, _Event] = {}  # of empty sessions, which only Client.close and the exit wait for
-        self.withdrawals: Dict[_Task, None] = {}  # that go on although their callers have stopped waiting
+        self.withdrawals: Dict[_Task, None] = {}  # and releases, which go on although their callers have stopped waiting
         self._ids = itertools.count(_FIRST_TASK_ID)
         self._in_flight: OrderedDict[int, _Flight] = OrderedDict()  # by ID
         self._bytes_in_flight = 0
@@ -2605,6 +2623,11 @@ class _Options(NamedTuple):
     def exclusive(self) -> bool:
         """Whether the request can have only one holder at a time."""
         return self.items[0].get("mode", "EXCLUSIVE") == "EXCLUSIVE" and not self.fields.get("any")
+
+    @property
+    def lock_delay(self) -> float:
+        """The seconds that the work gets to stop after a loss."""
+        return self.session_ttl - self.ttl + float(self.fields.get("lockDelayMs", 0)) / 1000
 
     def excludes(self, other: _Options) -> bool:
         """Report whether this request cannot be granted while the other request is held."""
@@ -2914,6 +2937,12 @@ class _Inspected(Protocol):
     """A hold, from its request until it is closed."""
 
     name: str
+    token: int
+    closed: _Event
+
+    def withdraw_at_exit(self) -> bool: ...
+
+    def give_back(self) -> None: ...
 
     def inspect(self, now: float) -> float: ...
 
@@ -3196,15 +3225,31 @@ def _leave_engines_to_parent() -> None:
     _engines_of_process.clear()
 
 
-def _finish_background_closes() -> None:
-    end = _now() + _EXIT_TIMEOUT
-    for engine in [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]:
+def _own_engines() -> List[_Engine]:
+    return [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]
+
+
+def _process_has_token(token: int) -> bool:
+    """Report whether this process holds a fencing token, or runs under it as the command of conch lock or conch elect."""
+    held = [hold.token for engine in _own_engines() for hold in list(engine.holds)]
+    return token in held or os.environ.get("CONCH_TOKEN") == str(token)
+
+
+def _finish_at_exit() -> None:
+    """Withdraw the waiting requests, and finish the releases that have begun. Held locks expire, because a child may still work."""
+    end, engines = _now() + _EXIT_TIMEOUT, _own_engines()
+    ending = [hold for engine in engines for hold in list(engine.holds) if hold.withdraw_at_exit()]
+    for hold in ending:
+        hold.give_back()
+    for hold in ending:
+        hold.closed.wait(end - _now())
+    for engine in engines:
         for done in list(engine.dispatcher.background_closes.values()):
             done.wait(end - _now())
 
 
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
-atexit.register(_finish_background_closes)
+atexit.register(_finish_at_exit)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)
 
@@ -3229,8 +3274,13 @@ class _HoldState:
         self.token = 0
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
+        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
+        self.has_missed_renewal = False  # because its caller had not taken the grant
+        self.next_renewal: Optional[_Event] = None  # for which that caller waits
 
         # How it ends.
+        self._ended_at = math.inf
+        self.confirm_at = -math.inf  # before this, the cluster must not hear that the work has stopped
         self.ended = _Event()
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
@@ -3239,6 +3289,15 @@ class _HoldState:
         self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
         self.left_behind = ""  # says what may stay held, because the cluster has not confirmed the withdrawal
         self._warner: Dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
+
+    @property
+    def delivered(self) -> bool:
+        """Whether its caller has got the hold."""
+        return self._delivery.get("first", False)
+
+    def decide_delivery(self, deliver: bool) -> bool:
+        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
+        return self._delivery.setdefault("first", deliver)
 
     def is_live(self) -> bool:
         """Report whether the claim is still requested or held. A deadline that has passed ends it."""
@@ -3253,7 +3312,9 @@ class _HoldState:
     def expire(self) -> None:
         """End the claim because no keep-alive was acknowledged in time."""
         stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
-        if stall > self.ttl / 3:
+        if self.has_missed_renewal and not self.delivered:
+            why = "it was granted, but expired while the event loop was blocked"
+        elif stall > self.ttl / 3:
             why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by long calls into C or a debugger"
         elif rejection and rejection.code == "UNAUTHENTICATED":
             why = f"the cluster rejects the credential: {rejection.message}"
@@ -3265,6 +3326,7 @@ class _HoldState:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
         if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the response to the transfer was lost
             code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
+        self._ended_at = min(self._ended_at, _now())
         self._reasons.setdefault("first", (code, why))
         self.ended.set()
         self.decided.set()
@@ -3288,12 +3350,38 @@ class _HoldState:
         self.closed.set()
 
 
+# ---- _standby_log.py ----
+# Logs what happens to a candidate while it waits.
+
+class _StandbyLog:
+    """Only the engine's thread uses it."""
+
+    def __init__(self, dispatcher: _Dispatcher, name: str) -> None:
+        self._dispatcher, self._name = dispatcher, name
+        self._warned_at = -math.inf
+        if _log.getEffectiveLevel() <= logging.INFO:  # the leader's host costs a request
+            call = _Call(dispatcher, "showElection", {"name": name})
+            call.outcome.wakers[lambda: self._log_standby(call)] = None
+            dispatcher.start(call)
+
+    def _log_standby(self, call: _Call) -> None:
+        call.outcome.wakers.clear()  # they are part of a reference cycle
+        host = call.outcome.response.get("election", {}).get("leader", {}).get("labels", {}).get("host")
+        _log_later(logging.INFO, "election %r: standby%s", self._name, f"; the leader is on {host}" if host else "")
+
+    def warn_of_outage(self, now: float) -> None:
+        if now >= self._warned_at + _WARNING_INTERVAL:
+            self._warned_at = now
+            _log_later(logging.WARNING, "election %r: %s; still campaigning", self._name, str(self._dispatcher.router.describe_failure()))
+
+
 # ---- _session.py ----
 # The task of one hold: it opens a session, makes the claim, follows the claim's events, and sends the holder's writes.
 
 _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
 _MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
+_OUTAGE_GRACE = 1.0  # seconds after its timeout for which a waiter awaits the response of a cluster that is failing
 _SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
 _random_bytes = getattr(os, "getrandom", os.urandom)  # urandom releases the interpreter lock, so the engine would queue behind callers
 
@@ -3330,14 +3418,13 @@ class _Session(_Task):
         self.id = 0
         self.opening = {"nonce": _random_bytes(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
         self.opening_links: List[_Link] = []  # that OpenSession was sent on
-        self.has_timed_out = False  # before it was open
+        self.has_timed_out = False  # while the cluster was failing
         self.link: Optional[_Link] = None  # on which the session was last opened or attached
         self.sequence = 0  # of its last request that changes something
         self.acknowledged = -math.inf
         self._created = 0  # the Unix time in milliseconds that makes OpenSession with a claim safe to repeat
         self._may_combine = self._is_easy_to_abandon() and self.began >= self.dispatcher.separate_until
         self._was_combination_rejected = self._may_fill_quota = False
-        self._opened = math.inf
         self._is_attached = False  # the current link gets its events, and none was missed
         self._sent = -math.inf  # when the last request was sent
 
@@ -3345,6 +3432,8 @@ class _Session(_Task):
         self.claim_sequence = 0  # of the claim that the cluster may have; 0: it has none
         self._under = wait.under + wait.enclosing
         self._is_claimed = False  # the cluster has queued or granted it
+        self._was_queued = False
+        self._standby_log: Optional[_StandbyLog] = None  # of a candidate that was queued
         self._grant: Optional[_Message] = None
         self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
         self._writes: List[_Write] = []  # one for each caller that waits
@@ -3455,18 +3544,36 @@ class _Session(_Task):
             self._fail(error)
 
     def inspect(self, now: float) -> float:
-        hold = self._hold
-        if hold.token or (self.id and self._wait.seconds is None and not self._under):
-            return math.inf  # such a waiter keeps its session and its place through an outage
-        due = max(hold.deadline, self._opened + self.ttl * _SAFE) if self.id else self.give_up_at()
+        if self._hold.token:
+            return math.inf
+        is_failing = self.dispatcher.router.failing_since is not None
+        if self._standby_log and is_failing and now >= self.acknowledged + self.ttl:
+            self._standby_log.warn_of_outage(now)
+        due = self._timeout_at(is_failing)
         if now < due:
             return due
-        if self.id:
-            hold.expire()
-        else:
-            self.has_timed_out = True
-            self._fail(self.timeout_error())
+        self.has_timed_out = is_failing or not self.id
+        self._fail(_wait_timed_out(self._hold.name) if self._was_queued else self.timeout_error())
         return math.inf
+
+    def _timeout_at(self, is_failing: bool) -> float:
+        """Return when the wait ends without a response. The cluster's clock stands still in an outage, so the client counts too."""
+        if not self.id:
+            return self.give_up_at()
+        if self._wait.seconds is None:
+            return math.inf
+        end = self._wait.began + self._wait.seconds
+        if not self._was_queued:
+            return max(end, self.give_up_at())
+        return end + (_OUTAGE_GRACE if is_failing else _SILENCE_TIMEOUT)  # the cluster's own response names the holder
+
+    def skips_renewal(self) -> bool:
+        """Report whether the grant still waits for its caller, who may hang. The session then expires, unless the caller wakes up."""
+        hold = self._hold
+        if not hold.token or hold.delivered:
+            return False
+        hold.has_missed_renewal = True
+        return True
 
     def _fail(self, error: ConchError) -> None:
         self.stop(error)
@@ -3475,7 +3582,7 @@ class _Session(_Task):
 
     def _on_opened(self, link: _Link, result: _Message) -> None:
         hold, now = self._hold, _now()
-        self.id, self.link, self._opened = result["session"], link, now
+        self.id, self.link = result["session"], link
         self._is_attached = len(self.opening_links) == 1  # the events of an earlier request may have gone to another link
         hold.session, hold.renewed, hold.deadline = str(self.id), self.acknowledged, self.acknowledged + self.ttl * _SAFE
         self.dispatcher.renewals.add(self, now)
@@ -3532,6 +3639,8 @@ class _Session(_Task):
         hold = self._hold
         if hold.is_live():  # after the deadline, an acknowledgement does not bring the lock back
             hold.renewed, hold.deadline = self.acknowledged, self.acknowledged + self.ttl * _SAFE
+            if hold.next_renewal:
+                hold.next_renewal.set()
 
     def on_claim_event(self, event: _Message) -> None:
         if event.get("sequence") != self.claim_sequence:
@@ -3565,7 +3674,12 @@ class _Session(_Task):
     def _on_claim_state(self, state: _Message, is_fresh: bool = False) -> None:
         """Handle a queued or granted claim. is_fresh: the state is from an attach, which does not wait in the queue."""
         hold, self._is_claimed = self._hold, True
-        if hold.token or "token" not in state:
+        if hold.token:
+            return
+        if "token" not in state:
+            if hold.kind == "elections" and not self._was_queued:
+                self._standby_log = _StandbyLog(self.dispatcher, hold.name)
+            self._was_queued = True
             return
         fields, self._grant = hold.options.fields, state
         if "atMostMs" in fields:  # the time that is left counts from sending the request, so the holder stops first
@@ -3596,11 +3710,15 @@ class _Session(_Task):
 # The task that ends a hold in the cluster: it releases or cancels the claim, and closes the session.
 
 _MIN_CLOSE_WAIT = 1.0  # seconds for which a caller waits for a response, even after its session's deadline
-_MAX_WITHDRAWALS = 4096  # that a client retries in the background; further claims end with their TTL
+_MAX_WITHDRAWALS = 4096  # withdrawals and releases that a client retries in the background; further claims end with their TTL
 
 
 class _Closing(_Task):
-    """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background."""
+    """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background.
+
+    It goes on for as long as the client is open, because no session expires during an outage. A confirmation that must wait for the
+    lock delay begins in the background, and also outlasts the client.
+    """
 
     def __init__(self, hold: _HoldState, session: _Session, steps: Sequence[_Request], reason: str, ends_claim: bool) -> None:
         """steps precede CloseSession, which carries the reason. ends_claim: once they have succeeded, the session has nothing left."""
@@ -3610,11 +3728,15 @@ class _Closing(_Task):
         self._is_withdrawal = any([operation == "cancelClaim" for operation, _ in steps])  # until the cluster has confirmed it
         self._ends_claim = ends_claim
         self._is_in_background = False
+        self._is_delayed = hold.confirm_at > self.began  # no request may be sent yet
 
     def start(self) -> None:
         self.dispatcher.start(self)
         if not self._may_exist():
             self._finish()
+        elif self._is_delayed:
+            self.dispatcher.inspect_at = min(self.dispatcher.inspect_at, self._hold.confirm_at)
+            self._stop_waiting()
         elif self._session.has_timed_out:  # the caller has waited long enough for this cluster
             self._stop_waiting()
         else:
@@ -3626,6 +3748,8 @@ class _Closing(_Task):
 
     def next_request(self, link: _Link) -> Optional[_Request]:
         session = self._session
+        if self._is_delayed:
+            return None
         if not session.id:  # the nonce finds the session of the request without a response
             return "openSession", session.opening
         if not session.is_known_to(link):
@@ -3671,14 +3795,21 @@ class _Closing(_Task):
         self._stop_waiting()
 
     def on_client_closed(self) -> None:
-        if self._hold.closed.is_set:  # otherwise a with statement that has outlasted the client is ending
+        if self._hold.closed.is_set and self._is_ended_by_close():  # if the caller waits, a with statement has outlasted the client
             self._give_up()
 
+    def _is_ended_by_close(self) -> bool:
+        return self._hold.engine.closed.is_set and _now() >= self._hold.confirm_at + _SILENCE_TIMEOUT
+
     def inspect(self, now: float) -> float:
+        if self._is_delayed:
+            if now < self._hold.confirm_at:
+                return self._hold.confirm_at
+            self._is_delayed = False
+            self.dispatcher.advance(self)
         if self._is_in_background:
-            # A release is useless once the session has expired. A waiter's session can outlast an outage, and be granted the lock.
-            if not self._is_withdrawal and now > self._hold.kept_until():
-                self._finish()
+            if self._is_ended_by_close():
+                self._give_up()
             return math.inf
         began = max(self.began, self.dispatcher.router.resumed)
         due = min(max(self._hold.deadline, began + _MIN_CLOSE_WAIT), max(began, self.dispatcher.served) + _SILENCE_TIMEOUT)
@@ -3697,21 +3828,19 @@ class _Closing(_Task):
         if self._is_in_background:
             return
         is_useful = self._session.id or self._is_withdrawal
-        if hold.engine.closed.is_set or not is_useful or (len(dispatcher.withdrawals) >= _MAX_WITHDRAWALS and not hold.requeues):
+        if self._is_ended_by_close() or not is_useful or (len(dispatcher.withdrawals) >= _MAX_WITHDRAWALS and not hold.requeues):
             self._give_up()
             return
         self._is_in_background = True
-        if self._is_withdrawal:
-            dispatcher.withdrawals[self] = None
-            if self._session.id:  # the claim of an unanswered OpenSession blocks others for no more than the default TTL
-                hold.note_left_behind()
+        dispatcher.withdrawals[self] = None
+        if self._is_withdrawal and self._session.id:  # the claim of an unanswered OpenSession blocks for no more than the default TTL
+            hold.note_left_behind()
         self._release_callers()
 
     def _confirm_withdrawal(self) -> None:
         if self._is_withdrawal and self._is_in_background and self._ends_claim:
             self._hold.left_behind = ""
         self._is_withdrawal = False
-        self.dispatcher.withdrawals.pop(self, None)
 
     def _give_up(self) -> None:
         if self._is_withdrawal:
@@ -3730,6 +3859,35 @@ class _Closing(_Task):
         if done:
             done.set()
         self._hold.mark_closed()
+
+
+# ---- _loop_monitor.py ----
+# Warns when the event loop of a holder hangs. The lock stays held, because blocked code cannot be told to stop.
+
+_LOOP_CHECK_INTERVAL, _HUNG_LOOP = 5.0, 60.0  # seconds
+
+
+class _LoopMonitor:
+    """Warns once for one hold. Only the engine's thread uses it."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, now: float) -> None:
+        self._loop, self._asked, self._has_warned = loop, now, False
+        self._turned = _Event()  # the event loop has run the last callback
+        self._turned.set()
+
+    def inspect(self, name: str, now: float) -> None:
+        if self._has_warned:
+            return
+        if self._turned.is_set:
+            if now >= self._asked + _LOOP_CHECK_INTERVAL:
+                self._asked, self._turned = now, _Event()
+                _call_in_loop(self._loop, self._turned.set)
+        elif not self._loop.is_running():  # a program may hold a lock between two calls of run_until_complete
+            self._asked = now
+        elif now >= self._asked + _HUNG_LOOP:
+            self._has_warned = True
+            message = "the event loop has been blocked for %.0f s; %r stays held until the work ends or the process exits"
+            _log_later(logging.WARNING, message, now - self._asked, name)
 
 
 # ---- _term_reason.py ----
@@ -3779,8 +3937,8 @@ class _Hold(_HoldState):
         self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
-        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.given_back = False
+        self.was_withdrawn_at_exit = False
         self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
         self.was_queued = False  # it has waited for one of them
         self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
@@ -3794,16 +3952,8 @@ class _Hold(_HoldState):
 
         # Only the engine's thread uses these.
         self._session: Optional[_Session] = None
+        self._loop_monitor: Optional[_LoopMonitor] = None
         self._is_loss_reported = self._is_closing = False
-
-    @property
-    def delivered(self) -> bool:
-        """Whether its caller has got the hold."""
-        return self._delivery.get("first", False)
-
-    def decide_delivery(self, deliver: bool) -> bool:
-        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
-        return self._delivery.setdefault("first", deliver)
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -3827,6 +3977,28 @@ class _Hold(_HoldState):
     def is_stranded(self) -> bool:
         """Report whether the event loop was closed before the task of the hold had ended. The task can never run again."""
         return self.loop is not None and self.loop.is_closed() and (_is_stranded(self.owner()) or _is_stranded(self.waiter()))
+
+    def is_lost(self) -> bool:
+        """Report whether the hold has ended before its release. Its own transfer is no loss."""
+        if self.is_live() or (self._transferring and self._reasons["first"][0] == "CLAIM_TRANSFERRED"):
+            return False
+        return self._was_lost or not self.given_back
+
+    def delay_confirmation(self) -> None:
+        """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
+        if self.is_lost() and self._reasons["first"][0] != "CLOSED":
+            self.confirm_at = self._ended_at + self.options.lock_delay
+
+    def withdraw_at_exit(self) -> bool:
+        """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
+        self.was_withdrawn_at_exit = not self.given_back and not self.decide_delivery(False)
+        return self.was_withdrawn_at_exit or self.given_back
+
+    def renew(self) -> _Event:
+        """Send a keep-alive, and return the event of its acknowledgement."""
+        self.next_renewal = _Event()
+        self.engine.post(self._renew)
+        return self.next_renewal
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -3916,6 +4088,8 @@ class _Hold(_HoldState):
             if self.is_live():
                 self.end("NOT_HOLDER", "the event loop of its task was closed")
             abandoned = not self.delivered or now > self.kept_until()  # a thread that the task has started may still work
+        elif self.has_missed_renewal and not self.is_live() and not self.decide_delivery(False):
+            abandoned = True  # no work has begun, so the next holder need not wait for the lock delay
         if abandoned or self.given_back:
             if not self._is_closing:
                 self.give_back()
@@ -3926,6 +4100,9 @@ class _Hold(_HoldState):
         elif self.token:
             dispatcher = self.engine.dispatcher
             dispatcher.inspect_at = min(dispatcher.inspect_at, self.max_hold_deadline)
+            if self.loop and self.delivered:
+                self._loop_monitor = self._loop_monitor or _LoopMonitor(self.loop, now)
+                self._loop_monitor.inspect(self.name, now)
             return self.deadline
         return math.inf
 
@@ -3948,6 +4125,10 @@ class _Hold(_HoldState):
             self._session = _Session(self, wait)
             self.engine.dispatcher.start(self._session)
 
+    def _renew(self) -> None:
+        if self._session:
+            self.engine.dispatcher.renewals.renew_soon(self._session)
+
     def _start_write(self, write: _Write) -> None:
         over = self.over()
         if over or not self._session:
@@ -3957,7 +4138,7 @@ class _Hold(_HoldState):
             self._session.add_write(write)
 
     def handle_end(self) -> None:
-        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once. Its own release or transfer is no loss."""
+        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once."""
         error = self.over()
         if not error:
             return
@@ -3965,8 +4146,7 @@ class _Hold(_HoldState):
         self.decided.set()
         if self._session:
             self._session.stop(error)
-        is_loss = (self._was_lost or not self.given_back) and not (self._transferring and error.code == "CLAIM_TRANSFERRED")
-        if is_loss and self.delivered and not self._is_loss_reported:
+        if self.is_lost() and self.delivered and not self._is_loss_reported:
             self._is_loss_reported = True
             if error.code != "CLOSED":
                 _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
@@ -4021,6 +4201,16 @@ _enclosing: ContextVar[Tuple[_Hold, ...]] = ContextVar("conch", default=())
 
 def _enclose(hold: _Hold) -> None:
     _enclosing.set((*[h for h in _enclosing.get() if not h.given_back and (h.scoped or not h.delivered)], hold))
+
+
+def _protecting_holds(caller: _Caller) -> List[_Hold]:
+    """Return the locks and leaderships of the with statements that a caller is in, without those that it has only inherited.
+
+    A lost hold counts only until its statement is gone, because its __exit__ may never be called.
+    """
+    holds = [h for h in _enclosing.get() if h.scoped and h.delivered and not h.given_back and h.process == os.getpid()]
+    own = [h for h in holds if caller is h.owner() or caller is h.waiter()]
+    return [h for h in own if h.is_live() or (h.guard and h.guard.awaits_exit())]
 
 
 class _Holds:
@@ -4179,6 +4369,11 @@ class _LossHandler:
         return task is not None and not getattr(task, "uncancel", int)()
 
 
+def _loss_cancels(hold: _Hold) -> bool:
+    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it."""
+    return isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels
+
+
 # ---- _scope.py ----
 # Ties an acquisition to its with statement, so that it ends with the statement even if no line of __exit__ runs.
 #
@@ -4248,6 +4443,46 @@ def _enter_scope(instance: object, exit_name: str) -> _Scope:
     return scope if scope.subject == id(instance) else _Scope()
 
 
+# ---- _waiting.py ----
+# What ends the wait of a lock call, other than the cluster's response: its timeout, and the loss of an enclosing lock.
+
+class _Waiting:
+    """The wait of one call, over all of its requests."""
+
+    def __init__(self, began: float, seconds: Optional[float], outer: List[_Hold], blocking: bool) -> None:
+        self._began, self._blocking = began, blocking
+        self.seconds = seconds  # None: forever
+        self._outer = outer  # the locks and leaderships under which the caller works
+
+    def time_left(self, at_least: float = 0.0) -> Optional[float]:
+        return None if self.seconds is None else max(at_least, self._began + self.seconds - _now())
+
+    def has_time_left(self) -> bool:
+        return self.time_left() != 0
+
+    def has_lost_outer(self) -> bool:
+        return any([hold.is_lost() for hold in self._outer])
+
+    def check_outer(self) -> None:
+        """Raise the loss of an outer hold, and forget the holds that were released."""
+        for hold in [hold for hold in self._outer if not hold.is_live()]:
+            if hold.is_lost():
+                hold.check()
+            self._outer.remove(hold)
+
+    async def wait_for(self, events: Sequence[_Event], timeout: Optional[float]) -> bool:
+        """Like _wait_for, but raise Lost if an outer hold is lost, even if one of the events is set."""
+        end = None if timeout is None else _now() + timeout
+        while self._outer:
+            count = len(self._outer)
+            is_woken = await _wait_for([*events, *[hold.ended for hold in self._outer]], timeout, self._blocking)
+            self.check_outer()
+            if len(self._outer) == count or _any_set(events):
+                return is_woken
+            timeout = None if end is None else max(0.0, end - _now())
+        return await _wait_for(events, timeout, self._blocking)
+
+
 # ---- _lock.py ----
 # Acquires and releases the holds of a lock object, on the caller's thread. See _events for the rules of such code.
 
@@ -4256,6 +4491,7 @@ _MAX_UNDER = 64  # tokens in one request, as the cluster allows
 _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 _INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
 _REQUEUE_PAUSE = 0.5  # seconds at most
+_EXIT_PAUSE = 2 * _EXIT_TIMEOUT  # for which a daemon thread keeps waiting at exit, so that it ends with the process and prints no error
 
 _WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
@@ -4267,49 +4503,79 @@ class _Lock:
         self.engines, self.options = engines, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
+        self.is_job = False  # likewise
         self.holds = _Holds(options.exclusive)
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
     async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        """Return a hold that is granted. Without a timeout, a waiter whose session ends in an outage queues again."""
+        """Return a hold that is granted. A waiter whose session expires queues again, with the rest of its timeout."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
             self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
         began, waiter = _now(), caller if blocking else _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)
+        named = [h for h in [present() for present in self._under] if h and h.token and not h.given_back and h.process == os.getpid()]
+        waiting = _Waiting(began, wait, named + _protecting_holds(caller), blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
+        is_repeated = False
         while True:
+            waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
-            outer: List[_Hold] = []
             try:
-                await self._wait_for_turn(hold, wait, blocking)
-                named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
+                await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
-                outer = named + enclosing
-                await self._wait_for_grant(hold, _Wait(began, wait, [h.token for h in named], [h.token for h in enclosing]), blocking)
-                self.holds.remember(caller, hold)
-                if not hold.decide_delivery(True):
-                    raise _client_closed()
-                if hold.ended.is_set:
-                    hold.engine.post(hold.handle_end)  # it reports a loss since the grant
+                hold.request(_Wait(began, wait, [h.token for h in named if h.is_live()], [h.token for h in enclosing]))
+                await self._wait_for_grant(hold, waiting)
+                self._deliver(hold, caller)
                 return hold
             except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
                 if hold.process != os.getpid() and isinstance(e, ConchError):  # a child has inherited the greenlet that waits
                     raise _forked() from None
+                if hold.was_withdrawn_at_exit and isinstance(e, ConchError):
+                    await _wait_for((), _EXIT_PAUSE, blocking)
+                    raise ConchError("CLOSED", "the process is exiting") from None
+                # A grant that expired before the caller woke up says nothing about other holders, so it is worth one late attempt.
+                is_in_time = waiting.has_time_left() or (bool(hold.token) and not is_repeated)
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
-                again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
-                hold.requeues = again
+                is_outage = has_waited and not waiting.has_lost_outer() and _is_outage(e, hold)
+                hold.requeues = is_outage and is_in_time
                 hold.give_back()
-                if not again:
-                    await _await_withdrawal(hold, e, blocking)
+                if not hold.requeues:
+                    has_timed_out = is_outage and wait and (is_repeated or isinstance(e, Lost))
+                    error = _wait_timed_out(hold.name) if has_timed_out else _error_for_waiter(e, hold, waiting)
+                    await _await_withdrawal(hold, error, blocking)
                     if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
                         raise _client_closed() from None
-                    raise
+                    if error is e:
+                        raise
+                    raise error from None
                 _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
-            await _withdraw_for_certain(hold, blocking)
-            for lock in outer:
-                lock.check()
+            await _withdraw_for_certain(hold, waiting)
+            is_repeated = True
+
+    def _deliver(self, hold: _Hold, caller: _Caller) -> None:
+        self._check_conflict(hold)
+        self.holds.remember(caller, hold)
+        if not hold.decide_delivery(True):
+            raise hold.over() or _client_closed()
+        if hold.kind == "elections":
+            _log_later(logging.INFO, "election %r: elected with token %d", hold.name, hold.token)
+        if hold.ended.is_set:
+            hold.engine.post(hold.handle_end)  # it reports a loss since the grant
+
+    def _check_conflict(self, hold: _Hold) -> None:
+        """Reject a lock whose name is that of another process's leadership. Candidates and jobs only warn, so that no service stops."""
+        token = hold.grant.get("conflictToken")
+        if not token or _process_has_token(token):
+            return
+        if hold.kind == "elections":
+            _log_later(logging.WARNING, "election %r: a lock of that name is held, and does not exclude a leader: rename one", hold.name)
+            return
+        names, problem = ", ".join(hold.names), "an election of that name has a leader, which a lock does not exclude: rename the lock"
+        if not self.is_job:
+            raise _invalid(names, problem)
+        _log_later(logging.WARNING, "job %r: %s", names, problem)
 
     def _check_arguments(self, wait: Optional[float]) -> Optional[float]:
         name, ttl = self.options.name, self.options.ttl
@@ -4358,22 +4624,23 @@ class _Lock:
         scope.hold = hold
         return hold
 
-    async def _wait_for_turn(self, hold: _Hold, wait: Optional[float], blocking: bool) -> None:
+    async def _wait_for_turn(self, hold: _Hold, waiting: _Waiting) -> None:
         hold.engine.add_hold(hold)  # first, so that the engine undoes the further steps if the caller is interrupted
         hold.engine.check_open()
         self.holds.open[hold] = None
         _enclose(hold)
-        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), wait, blocking):
-            raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{hold.name}: another thread of this program holds it")
+        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), waiting):
+            raise NotGranted("WAIT_TIMED_OUT" if waiting.seconds else "HELD", f"{hold.name}: another thread of this program holds it")
         self.holds.last = hold
 
-    async def _wait_for_grant(self, hold: _Hold, wait: _Wait, blocking: bool) -> None:
-        hold.request(wait)
-        while not await _wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None, blocking):
-            if self.wait_check and wait.seconds != 0:
+    async def _wait_for_grant(self, hold: _Hold, waiting: _Waiting) -> None:
+        while not await waiting.wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None):
+            if self.wait_check and waiting.seconds != 0:
                 await self.wait_check()
         if hold.failure:
             raise hold.failure
+        if hold.has_missed_renewal and hold.deadline - _now() < hold.ttl / 2:  # too little of the session is left to begin work
+            await waiting.wait_for((hold.renew(), hold.ended), None)
         hold.check()
 
     def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
@@ -4391,12 +4658,12 @@ class _Lock:
         await _finish_release(hold, lost if check else None, blocking)
 
 
-async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blocking: bool) -> bool:
+async def _pass_gate(hold: _Hold, ticket: _Ticket, waiting: _Waiting) -> bool:
     """Report whether a hold was admitted in time. It keeps its ticket until it is closed, wherever its caller is interrupted."""
     hold.ticket = ticket
     ticket.join()
     hold.was_queued = not ticket.is_set
-    await _wait_for((ticket, hold.ended), timeout, blocking)
+    await waiting.wait_for((ticket, hold.ended), waiting.time_left())
     if hold.ended.is_set:
         ticket.leave()  # another thread may have closed the hold before the ticket had joined
     hold.check()
@@ -4417,12 +4684,19 @@ def _is_outage(error: BaseException, hold: _Hold) -> bool:
     return _is_transient(error) or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
 
 
+def _error_for_waiter(error: BaseException, hold: _Hold, waiting: _Waiting) -> BaseException:
+    """Return the error for a caller that never got its lock. Lost would tell the caller that its work has run without protection."""
+    if isinstance(error, Lost) and not waiting.has_lost_outer() and str(error) == str(hold.over()):
+        return ConchError(error.code, error.message)
+    return error
+
+
 async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
     """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
     withdrawn = hold.closed
     if hold.process != os.getpid():
         return
-    if isinstance(error, ConchError):
+    if isinstance(error, ConchError) and not isinstance(error, Lost):  # after the loss of an enclosing lock, its work must stop soon
         await _wait_for((withdrawn,), None, blocking)
         if hold.left_behind:
             error.message += f"; {hold.left_behind}"
@@ -4433,12 +4707,13 @@ async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -
         hold.warn_if_left_behind()
 
 
-async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
-    """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
+async def _withdraw_for_certain(hold: _Hold, waiting: _Waiting) -> None:
+    """Wait for the withdrawal of a claim, for as long as the caller may. A new claim would otherwise queue behind it."""
     try:
-        await _wait_for((hold.closed,), None, blocking)
-        await _wait_for((hold.withdrawn, hold.engine.closed), None, blocking)
-        await _wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE), blocking)
+        await waiting.wait_for((hold.closed,), None)
+        if not await waiting.wait_for((hold.withdrawn, hold.engine.closed), waiting.time_left(at_least=_REQUEUE_PAUSE)):
+            raise _wait_timed_out(hold.name)
+        await waiting.wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE))
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()
@@ -4588,6 +4863,8 @@ class _Claim:
             raise RuntimeError(f"{self.name}: __exit__ was called without __enter__")
         holds.entered_directly.pop(hold, None)
         hold.note_outcome(error)
+        if error is not None and ((check and _loss_cancels(hold)) or hold.is_stranded()):
+            hold.delay_confirmation()
         lost = self._lock.begin_release(hold, caller)
         cancelled = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.take_back_cancellation()
         report = (check and error is None) or (cancelled and isinstance(error, asyncio.CancelledError))
@@ -4789,7 +5066,7 @@ class AsyncClaim(_Claim):
 class _Section:
     """A with statement for the coroutines that threads and tasks share: async with, which blocks if blocking is set.
 
-    Its body must check for a loss itself.
+    Its body must check for a loss itself, and call delay_confirmation.
     """
 
     def __init__(self, claim: _Claim, wait: Optional[float], blocking: bool) -> None:
@@ -4905,6 +5182,8 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                         retry = False
                         raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                 except BaseException as e:
+                    if section.hold and _loss_cancels(section.hold):
+                        section.hold.delay_confirmation()
                     shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
                     if shutdown is None or shutdown is e:
                         raise
@@ -4994,12 +5273,12 @@ def _log_failed_cleanup(name: str, error: BaseException) -> None:
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
-    """Report whether to campaign again after a campaign that has ended without a term."""
-    if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
+    """Report whether to campaign again after a campaign that has ended without a term. Lost is about an enclosing lock."""
+    if not isinstance(error, ConchError) or isinstance(error, (NotGranted, Lost)) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
         return False
     if _is_transient(error) or error.code == "UNAUTHENTICATED":
         return retry or waits_forever
-    return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
+    return retry or error.code.startswith(("SESSION_", "CLAIM_"))
 
 
 # ---- _zone_name.py ----
@@ -5195,8 +5474,10 @@ async def _invoke(hold: _Hold, job: Callable[[JobRun], Any], run: JobRun) -> Any
     handler.cancels = bool(hold.options.cancel_on_loss)
     try:
         return await value
-    except asyncio.CancelledError:
-        if handler.take_back_cancellation():
+    except BaseException as e:
+        if handler.cancels:
+            hold.delay_confirmation()
+        if isinstance(e, asyncio.CancelledError) and handler.take_back_cancellation():
             hold.check()
         raise
     finally:
@@ -5232,6 +5513,7 @@ class _JobCall:
 
     def __init__(self, claim: _Claim, fields: Mapping[str, Any], retry: bool, blocking: bool) -> None:
         self._claim, self._name, self._blocking = claim, claim.name, blocking
+        claim._lock.is_job = True
         self._engine = claim._lock.engines.current
         self._fields = {**fields, "name": claim.name, "retry": bool(retry)}
         self._fields.update({key: value for key, value in claim._lock.options.fields["labels"].items() if key in ("host", "user")})
@@ -5663,13 +5945,13 @@ class _BaseClient(Generic[_C]):
     ) -> _C:
         """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
-        wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
+        wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait.
         ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
         shared:     acquire a shared (read) lock.
         or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
         and_:       acquire these locks too, atomically and with one fencing token.
         under:      locks that the caller holds while it waits, besides those of enclosing with statements. A wait that
-                    could never end because of these locks raises ConchError with the code DEADLOCK.
+                    could never end because of these locks raises ConchError with the code DEADLOCK. Their loss raises Lost.
         capacity:   use the lock as a semaphore with this many permits in total.
         permits:    how many of the semaphore's permits to acquire; 1 by default.
         labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
@@ -5756,6 +6038,8 @@ class _BaseClient(Generic[_C]):
         holds = [hold for hold in list(engine.holds) if isinstance(hold, _Hold)]
         for hold in holds:
             delivered = hold.decide_delivery(False)
+            if delivered and not hold.scoped and not hold.given_back and _loss_cancels(hold):
+                hold.delay_confirmation()
             if isinstance(hold.on_loss, _LossHandler) and hold.owner() is _caller():
                 hold.on_loss.cancels = False  # a cancellation would interrupt this call
             if not delivered or hold.scoped:
@@ -5992,13 +6276,13 @@ def lock(
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
-    wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
+    wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait.
     ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
     and_:       acquire these locks too, atomically and with one fencing token.
     under:      locks that the caller holds while it waits, besides those of enclosing with statements. A wait that
-                could never end because of these locks raises ConchError with the code DEADLOCK.
+                could never end because of these locks raises ConchError with the code DEADLOCK. Their loss raises Lost.
     capacity:   use the lock as a semaphore with this many permits in total.
     permits:    how many of the semaphore's permits to acquire; 1 by default.
     labels:     shown to operators and waiters, in addition to host, pid, user and cmd.

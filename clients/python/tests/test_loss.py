@@ -286,13 +286,12 @@ def test_a_frozen_clock_costs_no_lock(client, name, monkeypatch):
 @pytest.mark.deadline
 def test_a_standby_keeps_its_place_through_an_outage(name, relay, relayed, kind):
     with ThreadPoolExecutor(2) as pool:
-        standby, limited = getattr(relayed, kind)(name, ttl=2), getattr(relayed, kind)(name, ttl=2, wait=600)
+        standby, limited = getattr(relayed, kind)(name, ttl=2, wait=600), getattr(relayed, kind)(name, ttl=2, wait=2)
         with getattr(conch, kind)(name, ttl=600):
             waiting, giving_up = pool.submit(standby.acquire), pool.submit(limited.acquire)
             session = until(lambda: limited.session and standby.session)
             relay.cut()
-            with raises("SESSION_OVER"):
-                giving_up.result(TIMEOUT)
+            assert not giving_up.result(TIMEOUT)
             relay.heal()
         assert waiting.result(TIMEOUT) and standby.session == session and standby.remaining() > 0.9
 

@@ -16,7 +16,7 @@ from ._guard import _follow_lifetime
 from ._hold import _Hold
 from ._holds import _enclosing
 from ._lock import _finish_release, _Lock
-from ._loss import _LossHandler
+from ._loss import _loss_cancels, _LossHandler
 from ._messages import Candidate, Predecessor, _lossy_value, _utf8
 from ._options import _Duration, _timeout_seconds
 from ._scope import _enter_scope, _exits_scope, _Scope
@@ -160,6 +160,8 @@ class _Claim:
             raise RuntimeError(f"{self.name}: __exit__ was called without __enter__")
         holds.entered_directly.pop(hold, None)
         hold.note_outcome(error)
+        if error is not None and ((check and _loss_cancels(hold)) or hold.is_stranded()):
+            hold.delay_confirmation()
         lost = self._lock.begin_release(hold, caller)
         cancelled = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.take_back_cancellation()
         report = (check and error is None) or (cancelled and isinstance(error, asyncio.CancelledError))
@@ -361,7 +363,7 @@ class AsyncClaim(_Claim):
 class _Section:
     """A with statement for the coroutines that threads and tasks share: async with, which blocks if blocking is set.
 
-    Its body must check for a loss itself.
+    Its body must check for a loss itself, and call delay_confirmation.
     """
 
     def __init__(self, claim: _Claim, wait: Optional[float], blocking: bool) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from typing import Optional, Sequence
 
+from ._clock import _now
 from ._codec import _Message
 from ._dispatcher import _SILENCE_TIMEOUT, _Request, _Task
 from ._errors import ConchError
@@ -14,11 +15,15 @@ from ._link import _Link
 from ._session import _SESSION_ENDED, _Session
 
 _MIN_CLOSE_WAIT = 1.0  # seconds for which a caller waits for a response, even after its session's deadline
-_MAX_WITHDRAWALS = 4096  # that a client retries in the background; further claims end with their TTL
+_MAX_WITHDRAWALS = 4096  # withdrawals and releases that a client retries in the background; further claims end with their TTL
 
 
 class _Closing(_Task):
-    """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background."""
+    """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background.
+
+    It goes on for as long as the client is open, because no session expires during an outage. A confirmation that must wait for the
+    lock delay begins in the background, and also outlasts the client.
+    """
 
     def __init__(self, hold: _HoldState, session: _Session, steps: Sequence[_Request], reason: str, ends_claim: bool) -> None:
         """steps precede CloseSession, which carries the reason. ends_claim: once they have succeeded, the session has nothing left."""
@@ -28,11 +33,15 @@ class _Closing(_Task):
         self._is_withdrawal = any([operation == "cancelClaim" for operation, _ in steps])  # until the cluster has confirmed it
         self._ends_claim = ends_claim
         self._is_in_background = False
+        self._is_delayed = hold.confirm_at > self.began  # no request may be sent yet
 
     def start(self) -> None:
         self.dispatcher.start(self)
         if not self._may_exist():
             self._finish()
+        elif self._is_delayed:
+            self.dispatcher.inspect_at = min(self.dispatcher.inspect_at, self._hold.confirm_at)
+            self._stop_waiting()
         elif self._session.has_timed_out:  # the caller has waited long enough for this cluster
             self._stop_waiting()
         else:
@@ -44,6 +53,8 @@ class _Closing(_Task):
 
     def next_request(self, link: _Link) -> Optional[_Request]:
         session = self._session
+        if self._is_delayed:
+            return None
         if not session.id:  # the nonce finds the session of the request without a response
             return "openSession", session.opening
         if not session.is_known_to(link):
@@ -89,14 +100,21 @@ class _Closing(_Task):
         self._stop_waiting()
 
     def on_client_closed(self) -> None:
-        if self._hold.closed.is_set:  # otherwise a with statement that has outlasted the client is ending
+        if self._hold.closed.is_set and self._is_ended_by_close():  # if the caller waits, a with statement has outlasted the client
             self._give_up()
 
+    def _is_ended_by_close(self) -> bool:
+        return self._hold.engine.closed.is_set and _now() >= self._hold.confirm_at + _SILENCE_TIMEOUT
+
     def inspect(self, now: float) -> float:
+        if self._is_delayed:
+            if now < self._hold.confirm_at:
+                return self._hold.confirm_at
+            self._is_delayed = False
+            self.dispatcher.advance(self)
         if self._is_in_background:
-            # A release is useless once the session has expired. A waiter's session can outlast an outage, and be granted the lock.
-            if not self._is_withdrawal and now > self._hold.kept_until():
-                self._finish()
+            if self._is_ended_by_close():
+                self._give_up()
             return math.inf
         began = max(self.began, self.dispatcher.router.resumed)
         due = min(max(self._hold.deadline, began + _MIN_CLOSE_WAIT), max(began, self.dispatcher.served) + _SILENCE_TIMEOUT)
@@ -115,21 +133,19 @@ class _Closing(_Task):
         if self._is_in_background:
             return
         is_useful = self._session.id or self._is_withdrawal
-        if hold.engine.closed.is_set or not is_useful or (len(dispatcher.withdrawals) >= _MAX_WITHDRAWALS and not hold.requeues):
+        if self._is_ended_by_close() or not is_useful or (len(dispatcher.withdrawals) >= _MAX_WITHDRAWALS and not hold.requeues):
             self._give_up()
             return
         self._is_in_background = True
-        if self._is_withdrawal:
-            dispatcher.withdrawals[self] = None
-            if self._session.id:  # the claim of an unanswered OpenSession blocks others for no more than the default TTL
-                hold.note_left_behind()
+        dispatcher.withdrawals[self] = None
+        if self._is_withdrawal and self._session.id:  # the claim of an unanswered OpenSession blocks for no more than the default TTL
+            hold.note_left_behind()
         self._release_callers()
 
     def _confirm_withdrawal(self) -> None:
         if self._is_withdrawal and self._is_in_background and self._ends_claim:
             self._hold.left_behind = ""
         self._is_withdrawal = False
-        self.dispatcher.withdrawals.pop(self, None)
 
     def _give_up(self) -> None:
         if self._is_withdrawal:

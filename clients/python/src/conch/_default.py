@@ -52,13 +52,13 @@ def lock(
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
-    wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
+    wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait.
     ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
     and_:       acquire these locks too, atomically and with one fencing token.
     under:      locks that the caller holds while it waits, besides those of enclosing with statements. A wait that
-                could never end because of these locks raises ConchError with the code DEADLOCK.
+                could never end because of these locks raises ConchError with the code DEADLOCK. Their loss raises Lost.
     capacity:   use the lock as a semaphore with this many permits in total.
     permits:    how many of the semaphore's permits to acquire; 1 by default.
     labels:     shown to operators and waiters, in addition to host, pid, user and cmd.

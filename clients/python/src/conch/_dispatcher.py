@@ -103,7 +103,7 @@ class _Dispatcher:
         self.inspect_at = -math.inf  # when the engine next checks the timeouts of all tasks and holds
         self.separate_until = -math.inf  # until when sessions open without their claims
         self.background_closes: Dict[_Task, _Event] = {}  # of empty sessions, which only Client.close and the exit wait for
-        self.withdrawals: Dict[_Task, None] = {}  # that go on although their callers have stopped waiting
+        self.withdrawals: Dict[_Task, None] = {}  # and releases, which go on although their callers have stopped waiting
         self._ids = itertools.count(_FIRST_TASK_ID)
         self._in_flight: OrderedDict[int, _Flight] = OrderedDict()  # by ID
         self._bytes_in_flight = 0

@@ -50,6 +50,12 @@ class _Inspected(Protocol):
     """A hold, from its request until it is closed."""
 
     name: str
+    token: int
+    closed: _Event
+
+    def withdraw_at_exit(self) -> bool: ...
+
+    def give_back(self) -> None: ...
 
     def inspect(self, now: float) -> float: ...
 
@@ -332,14 +338,30 @@ def _leave_engines_to_parent() -> None:
     _engines_of_process.clear()
 
 
-def _finish_background_closes() -> None:
-    end = _now() + _EXIT_TIMEOUT
-    for engine in [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]:
+def _own_engines() -> List[_Engine]:
+    return [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]
+
+
+def _process_has_token(token: int) -> bool:
+    """Report whether this process holds a fencing token, or runs under it as the command of conch lock or conch elect."""
+    held = [hold.token for engine in _own_engines() for hold in list(engine.holds)]
+    return token in held or os.environ.get("CONCH_TOKEN") == str(token)
+
+
+def _finish_at_exit() -> None:
+    """Withdraw the waiting requests, and finish the releases that have begun. Held locks expire, because a child may still work."""
+    end, engines = _now() + _EXIT_TIMEOUT, _own_engines()
+    ending = [hold for engine in engines for hold in list(engine.holds) if hold.withdraw_at_exit()]
+    for hold in ending:
+        hold.give_back()
+    for hold in ending:
+        hold.closed.wait(end - _now())
+    for engine in engines:
         for done in list(engine.dispatcher.background_closes.values()):
             done.wait(end - _now())
 
 
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
-atexit.register(_finish_background_closes)
+atexit.register(_finish_at_exit)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)

@@ -26,11 +26,18 @@ class NotGranted(ConchError):
 
 
 class Lost(ConchError):
-    """The lock or the leadership is no longer held, and another client may have it. Stop the work that it protects."""
+    """The lock or the leadership is no longer held, and another client may have it. Stop the work that it protects.
+
+    A call that waits for a lock raises Lost only for an enclosing lock or leadership.
+    """
 
 
 def _invalid(name: str, problem: str) -> ConchError:
     return ConchError("INVALID_ARGUMENT", f"{name}: {problem}")
+
+
+def _wait_timed_out(name: str) -> NotGranted:
+    return NotGranted("WAIT_TIMED_OUT", f"{name}: it was not granted in time, and the cluster has not responded")
 
 
 def _client_closed() -> ConchError:

@@ -9,7 +9,7 @@ import os
 import sys
 import threading
 import weakref
-from typing import Callable, Dict, List, Optional
+from typing import Callable, List, Optional
 
 from ._callers import _Caller, _is_stranded
 from ._closing import _Closing
@@ -17,9 +17,10 @@ from ._codec import _Message
 from ._dispatcher import _Request
 from ._engine import _Engine
 from ._errors import Lost
-from ._events import _Ticket
+from ._events import _Event, _Ticket
 from ._guard import _Guard
 from ._hold_state import _HoldState
+from ._loop_monitor import _LoopMonitor
 from ._options import _Options
 from ._session import _Session, _Wait, _Write
 from ._term_reason import _LOST, _term_reason
@@ -44,8 +45,8 @@ class _Hold(_HoldState):
         self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
-        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.given_back = False
+        self.was_withdrawn_at_exit = False
         self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
         self.was_queued = False  # it has waited for one of them
         self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
@@ -59,16 +60,8 @@ class _Hold(_HoldState):
 
         # Only the engine's thread uses these.
         self._session: Optional[_Session] = None
+        self._loop_monitor: Optional[_LoopMonitor] = None
         self._is_loss_reported = self._is_closing = False
-
-    @property
-    def delivered(self) -> bool:
-        """Whether its caller has got the hold."""
-        return self._delivery.get("first", False)
-
-    def decide_delivery(self, deliver: bool) -> bool:
-        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
-        return self._delivery.setdefault("first", deliver)
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -92,6 +85,28 @@ class _Hold(_HoldState):
     def is_stranded(self) -> bool:
         """Report whether the event loop was closed before the task of the hold had ended. The task can never run again."""
         return self.loop is not None and self.loop.is_closed() and (_is_stranded(self.owner()) or _is_stranded(self.waiter()))
+
+    def is_lost(self) -> bool:
+        """Report whether the hold has ended before its release. Its own transfer is no loss."""
+        if self.is_live() or (self._transferring and self._reasons["first"][0] == "CLAIM_TRANSFERRED"):
+            return False
+        return self._was_lost or not self.given_back
+
+    def delay_confirmation(self) -> None:
+        """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
+        if self.is_lost() and self._reasons["first"][0] != "CLOSED":
+            self.confirm_at = self._ended_at + self.options.lock_delay
+
+    def withdraw_at_exit(self) -> bool:
+        """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
+        self.was_withdrawn_at_exit = not self.given_back and not self.decide_delivery(False)
+        return self.was_withdrawn_at_exit or self.given_back
+
+    def renew(self) -> _Event:
+        """Send a keep-alive, and return the event of its acknowledgement."""
+        self.next_renewal = _Event()
+        self.engine.post(self._renew)
+        return self.next_renewal
 
     def note_outcome(self, error: Optional[BaseException]) -> None:
         """Note how a leader's work has ended, for its resignation."""
@@ -181,6 +196,8 @@ class _Hold(_HoldState):
             if self.is_live():
                 self.end("NOT_HOLDER", "the event loop of its task was closed")
             abandoned = not self.delivered or now > self.kept_until()  # a thread that the task has started may still work
+        elif self.has_missed_renewal and not self.is_live() and not self.decide_delivery(False):
+            abandoned = True  # no work has begun, so the next holder need not wait for the lock delay
         if abandoned or self.given_back:
             if not self._is_closing:
                 self.give_back()
@@ -191,6 +208,9 @@ class _Hold(_HoldState):
         elif self.token:
             dispatcher = self.engine.dispatcher
             dispatcher.inspect_at = min(dispatcher.inspect_at, self.max_hold_deadline)
+            if self.loop and self.delivered:
+                self._loop_monitor = self._loop_monitor or _LoopMonitor(self.loop, now)
+                self._loop_monitor.inspect(self.name, now)
             return self.deadline
         return math.inf
 
@@ -213,6 +233,10 @@ class _Hold(_HoldState):
             self._session = _Session(self, wait)
             self.engine.dispatcher.start(self._session)
 
+    def _renew(self) -> None:
+        if self._session:
+            self.engine.dispatcher.renewals.renew_soon(self._session)
+
     def _start_write(self, write: _Write) -> None:
         over = self.over()
         if over or not self._session:
@@ -222,7 +246,7 @@ class _Hold(_HoldState):
             self._session.add_write(write)
 
     def handle_end(self) -> None:
-        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once. Its own release or transfer is no loss."""
+        """Stop the keep-alives of a hold that is over. Log a loss and tell the holder, once."""
         error = self.over()
         if not error:
             return
@@ -230,8 +254,7 @@ class _Hold(_HoldState):
         self.decided.set()
         if self._session:
             self._session.stop(error)
-        is_loss = (self._was_lost or not self.given_back) and not (self._transferring and error.code == "CLAIM_TRANSFERRED")
-        if is_loss and self.delivered and not self._is_loss_reported:
+        if self.is_lost() and self.delivered and not self._is_loss_reported:
             self._is_loss_reported = True
             if error.code != "CLOSED":
                 _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)

@@ -31,8 +31,13 @@ class _HoldState:
         self.token = 0
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
+        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
+        self.has_missed_renewal = False  # because its caller had not taken the grant
+        self.next_renewal: Optional[_Event] = None  # for which that caller waits
 
         # How it ends.
+        self._ended_at = math.inf
+        self.confirm_at = -math.inf  # before this, the cluster must not hear that the work has stopped
         self.ended = _Event()
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._transferring = False  # a transfer is in flight, or has succeeded
@@ -41,6 +46,15 @@ class _HoldState:
         self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
         self.left_behind = ""  # says what may stay held, because the cluster has not confirmed the withdrawal
         self._warner: Dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
+
+    @property
+    def delivered(self) -> bool:
+        """Whether its caller has got the hold."""
+        return self._delivery.get("first", False)
+
+    def decide_delivery(self, deliver: bool) -> bool:
+        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
+        return self._delivery.setdefault("first", deliver)
 
     def is_live(self) -> bool:
         """Report whether the claim is still requested or held. A deadline that has passed ends it."""
@@ -55,7 +69,9 @@ class _HoldState:
     def expire(self) -> None:
         """End the claim because no keep-alive was acknowledged in time."""
         stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
-        if stall > self.ttl / 3:
+        if self.has_missed_renewal and not self.delivered:
+            why = "it was granted, but expired while the event loop was blocked"
+        elif stall > self.ttl / 3:
             why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by long calls into C or a debugger"
         elif rejection and rejection.code == "UNAUTHENTICATED":
             why = f"the cluster rejects the credential: {rejection.message}"
@@ -67,6 +83,7 @@ class _HoldState:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
         if self._transferring and code in ("CLAIM_CANCELLED", "NOT_HOLDER"):  # the response to the transfer was lost
             code, why = "CLAIM_TRANSFERRED", "the leadership was transferred"
+        self._ended_at = min(self._ended_at, _now())
         self._reasons.setdefault("first", (code, why))
         self.ended.set()
         self.decided.set()

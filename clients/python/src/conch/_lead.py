@@ -15,7 +15,7 @@ from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
 from ._errors import ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
-from ._loss import _LossHandler
+from ._loss import _loss_cancels, _LossHandler
 from ._messages import _is_transient
 from ._options import _accepts
 from ._retry_log import _describe_error, _RetryLog
@@ -65,6 +65,8 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                         retry = False
                         raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                 except BaseException as e:
+                    if section.hold and _loss_cancels(section.hold):
+                        section.hold.delay_confirmation()
                     shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
                     if shutdown is None or shutdown is e:
                         raise
@@ -154,9 +156,9 @@ def _log_failed_cleanup(name: str, error: BaseException) -> None:
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:
-    """Report whether to campaign again after a campaign that has ended without a term."""
-    if not isinstance(error, ConchError) or isinstance(error, NotGranted) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
+    """Report whether to campaign again after a campaign that has ended without a term. Lost is about an enclosing lock."""
+    if not isinstance(error, ConchError) or isinstance(error, (NotGranted, Lost)) or error.code in _PERMANENT_CAMPAIGN_ERRORS:
         return False
     if _is_transient(error) or error.code == "UNAUTHENTICATED":
         return retry or waits_forever
-    return retry or isinstance(error, Lost) or error.code.startswith(("SESSION_", "CLAIM_"))
+    return retry or error.code.startswith(("SESSION_", "CLAIM_"))

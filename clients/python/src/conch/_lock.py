@@ -12,23 +12,25 @@ from typing import Awaitable, Callable, Dict, List, Optional, Sequence
 
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
-from ._engine import _Engines
-from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
+from ._engine import _Engines, _process_has_token
+from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _wait_timed_out
 from ._events import _Ticket, _wait_for, _wait_for_cleanup
 from ._hold import _Hold
-from ._holds import _enclose, _enclosing, _Holds
+from ._holds import _enclose, _enclosing, _Holds, _protecting_holds
 from ._loss import _LossHandler
 from ._messages import _is_transient, _utf8
 from ._options import _Options
 from ._scope import _Scope
 from ._session import _Wait
-from ._workers import _log_later
+from ._waiting import _Waiting
+from ._workers import _EXIT_TIMEOUT, _log_later
 
 _YEAR = 31536000.0  # seconds; the cluster counts no longer wait
 _MAX_UNDER = 64  # tokens in one request, as the cluster allows
 _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 _INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
 _REQUEUE_PAUSE = 0.5  # seconds at most
+_EXIT_PAUSE = 2 * _EXIT_TIMEOUT  # for which a daemon thread keeps waiting at exit, so that it ends with the process and prints no error
 
 _WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
@@ -40,49 +42,79 @@ class _Lock:
         self.engines, self.options = engines, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
+        self.is_job = False  # likewise
         self.holds = _Holds(options.exclusive)
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
     async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        """Return a hold that is granted. Without a timeout, a waiter whose session ends in an outage queues again."""
+        """Return a hold that is granted. A waiter whose session expires queues again, with the rest of its timeout."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
             self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
         began, waiter = _now(), caller if blocking else _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)
+        named = [h for h in [present() for present in self._under] if h and h.token and not h.given_back and h.process == os.getpid()]
+        waiting = _Waiting(began, wait, named + _protecting_holds(caller), blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
+        is_repeated = False
         while True:
+            waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
-            outer: List[_Hold] = []
             try:
-                await self._wait_for_turn(hold, wait, blocking)
-                named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
+                await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
-                outer = named + enclosing
-                await self._wait_for_grant(hold, _Wait(began, wait, [h.token for h in named], [h.token for h in enclosing]), blocking)
-                self.holds.remember(caller, hold)
-                if not hold.decide_delivery(True):
-                    raise _client_closed()
-                if hold.ended.is_set:
-                    hold.engine.post(hold.handle_end)  # it reports a loss since the grant
+                hold.request(_Wait(began, wait, [h.token for h in named if h.is_live()], [h.token for h in enclosing]))
+                await self._wait_for_grant(hold, waiting)
+                self._deliver(hold, caller)
                 return hold
             except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
                 if hold.process != os.getpid() and isinstance(e, ConchError):  # a child has inherited the greenlet that waits
                     raise _forked() from None
+                if hold.was_withdrawn_at_exit and isinstance(e, ConchError):
+                    await _wait_for((), _EXIT_PAUSE, blocking)
+                    raise ConchError("CLOSED", "the process is exiting") from None
+                # A grant that expired before the caller woke up says nothing about other holders, so it is worth one late attempt.
+                is_in_time = waiting.has_time_left() or (bool(hold.token) and not is_repeated)
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
-                again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
-                hold.requeues = again
+                is_outage = has_waited and not waiting.has_lost_outer() and _is_outage(e, hold)
+                hold.requeues = is_outage and is_in_time
                 hold.give_back()
-                if not again:
-                    await _await_withdrawal(hold, e, blocking)
+                if not hold.requeues:
+                    has_timed_out = is_outage and wait and (is_repeated or isinstance(e, Lost))
+                    error = _wait_timed_out(hold.name) if has_timed_out else _error_for_waiter(e, hold, waiting)
+                    await _await_withdrawal(hold, error, blocking)
                     if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
                         raise _client_closed() from None
-                    raise
+                    if error is e:
+                        raise
+                    raise error from None
                 _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
-            await _withdraw_for_certain(hold, blocking)
-            for lock in outer:
-                lock.check()
+            await _withdraw_for_certain(hold, waiting)
+            is_repeated = True
+
+    def _deliver(self, hold: _Hold, caller: _Caller) -> None:
+        self._check_conflict(hold)
+        self.holds.remember(caller, hold)
+        if not hold.decide_delivery(True):
+            raise hold.over() or _client_closed()
+        if hold.kind == "elections":
+            _log_later(logging.INFO, "election %r: elected with token %d", hold.name, hold.token)
+        if hold.ended.is_set:
+            hold.engine.post(hold.handle_end)  # it reports a loss since the grant
+
+    def _check_conflict(self, hold: _Hold) -> None:
+        """Reject a lock whose name is that of another process's leadership. Candidates and jobs only warn, so that no service stops."""
+        token = hold.grant.get("conflictToken")
+        if not token or _process_has_token(token):
+            return
+        if hold.kind == "elections":
+            _log_later(logging.WARNING, "election %r: a lock of that name is held, and does not exclude a leader: rename one", hold.name)
+            return
+        names, problem = ", ".join(hold.names), "an election of that name has a leader, which a lock does not exclude: rename the lock"
+        if not self.is_job:
+            raise _invalid(names, problem)
+        _log_later(logging.WARNING, "job %r: %s", names, problem)
 
     def _check_arguments(self, wait: Optional[float]) -> Optional[float]:
         name, ttl = self.options.name, self.options.ttl
@@ -131,22 +163,23 @@ class _Lock:
         scope.hold = hold
         return hold
 
-    async def _wait_for_turn(self, hold: _Hold, wait: Optional[float], blocking: bool) -> None:
+    async def _wait_for_turn(self, hold: _Hold, waiting: _Waiting) -> None:
         hold.engine.add_hold(hold)  # first, so that the engine undoes the further steps if the caller is interrupted
         hold.engine.check_open()
         self.holds.open[hold] = None
         _enclose(hold)
-        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), wait, blocking):
-            raise NotGranted("WAIT_TIMED_OUT" if wait else "HELD", f"{hold.name}: another thread of this program holds it")
+        if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), waiting):
+            raise NotGranted("WAIT_TIMED_OUT" if waiting.seconds else "HELD", f"{hold.name}: another thread of this program holds it")
         self.holds.last = hold
 
-    async def _wait_for_grant(self, hold: _Hold, wait: _Wait, blocking: bool) -> None:
-        hold.request(wait)
-        while not await _wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None, blocking):
-            if self.wait_check and wait.seconds != 0:
+    async def _wait_for_grant(self, hold: _Hold, waiting: _Waiting) -> None:
+        while not await waiting.wait_for((hold.decided,), _CHECK_INTERVAL if self.wait_check else None):
+            if self.wait_check and waiting.seconds != 0:
                 await self.wait_check()
         if hold.failure:
             raise hold.failure
+        if hold.has_missed_renewal and hold.deadline - _now() < hold.ttl / 2:  # too little of the session is left to begin work
+            await waiting.wait_for((hold.renew(), hold.ended), None)
         hold.check()
 
     def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
@@ -164,12 +197,12 @@ class _Lock:
         await _finish_release(hold, lost if check else None, blocking)
 
 
-async def _pass_gate(hold: _Hold, ticket: _Ticket, timeout: Optional[float], blocking: bool) -> bool:
+async def _pass_gate(hold: _Hold, ticket: _Ticket, waiting: _Waiting) -> bool:
     """Report whether a hold was admitted in time. It keeps its ticket until it is closed, wherever its caller is interrupted."""
     hold.ticket = ticket
     ticket.join()
     hold.was_queued = not ticket.is_set
-    await _wait_for((ticket, hold.ended), timeout, blocking)
+    await waiting.wait_for((ticket, hold.ended), waiting.time_left())
     if hold.ended.is_set:
         ticket.leave()  # another thread may have closed the hold before the ticket had joined
     hold.check()
@@ -190,12 +223,19 @@ def _is_outage(error: BaseException, hold: _Hold) -> bool:
     return _is_transient(error) or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
 
 
+def _error_for_waiter(error: BaseException, hold: _Hold, waiting: _Waiting) -> BaseException:
+    """Return the error for a caller that never got its lock. Lost would tell the caller that its work has run without protection."""
+    if isinstance(error, Lost) and not waiting.has_lost_outer() and str(error) == str(hold.over()):
+        return ConchError(error.code, error.message)
+    return error
+
+
 async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
     """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
     withdrawn = hold.closed
     if hold.process != os.getpid():
         return
-    if isinstance(error, ConchError):
+    if isinstance(error, ConchError) and not isinstance(error, Lost):  # after the loss of an enclosing lock, its work must stop soon
         await _wait_for((withdrawn,), None, blocking)
         if hold.left_behind:
             error.message += f"; {hold.left_behind}"
@@ -206,12 +246,13 @@ async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -
         hold.warn_if_left_behind()
 
 
-async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
-    """Wait for the withdrawal of a claim, however long the cluster is away. A new claim would otherwise queue behind it."""
+async def _withdraw_for_certain(hold: _Hold, waiting: _Waiting) -> None:
+    """Wait for the withdrawal of a claim, for as long as the caller may. A new claim would otherwise queue behind it."""
     try:
-        await _wait_for((hold.closed,), None, blocking)
-        await _wait_for((hold.withdrawn, hold.engine.closed), None, blocking)
-        await _wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE), blocking)
+        await waiting.wait_for((hold.closed,), None)
+        if not await waiting.wait_for((hold.withdrawn, hold.engine.closed), waiting.time_left(at_least=_REQUEUE_PAUSE)):
+            raise _wait_timed_out(hold.name)
+        await waiting.wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE))
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()

@@ -82,3 +82,8 @@ class _LossHandler:
         """Report whether the loss, and nothing else, has cancelled the task. Before Python 3.11 tasks do not count cancellations."""
         task, self._cancelled = self._cancelled, None
         return task is not None and not getattr(task, "uncancel", int)()
+
+
+def _loss_cancels(hold: _Hold) -> bool:
+    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it."""
+    return isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels

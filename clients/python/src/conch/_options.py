@@ -57,6 +57,11 @@ class _Options(NamedTuple):
         """Whether the request can have only one holder at a time."""
         return self.items[0].get("mode", "EXCLUSIVE") == "EXCLUSIVE" and not self.fields.get("any")
 
+    @property
+    def lock_delay(self) -> float:
+        """The seconds that the work gets to stop after a loss."""
+        return self.session_ttl - self.ttl + float(self.fields.get("lockDelayMs", 0)) / 1000
+
     def excludes(self, other: _Options) -> bool:
         """Report whether this request cannot be granted while the other request is held."""
         if self.kind != other.kind or self.fields.get("any") or other.fields.get("any") or self.fields.get("preempt"):

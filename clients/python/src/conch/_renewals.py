@@ -20,6 +20,8 @@ class _Renewable(Protocol):
 
     def is_known_to(self, link: _Link) -> bool: ...
 
+    def skips_renewal(self) -> bool: ...
+
     def on_alive(self, sent: float) -> None: ...
 
     def on_claim_event(self, event: _Message) -> None: ...
@@ -73,14 +75,15 @@ class _Renewals:
             self._is_lasting = self._is_lasting and bool(self.sessions)
 
     def renew_soon(self, session: _Renewable) -> None:
-        self._urgent[session] = None
+        if self.sessions.get(session.id) is session:
+            self._urgent[session] = None
 
     def renew_all(self, link: _Link, now: float, min_age: float = 0) -> None:
         """Start a round for each TTL, unless its last round began less than this part of the TTL ago."""
         for ttl, group in self._groups.items():
             if now - group.round_began >= min_age * ttl:
                 group.round_began, group.due = now, now + ttl / 6
-                self._send(link, group.sessions, now)
+                self._send(link, [s for s in group.sessions if not s.skips_renewal()], now)
 
     def tick(self, link: Optional[_Link], now: float) -> float:
         """Send the keep-alives that are due, and return when the next ones are. A new link starts with a round of its own."""
@@ -95,7 +98,8 @@ class _Renewals:
                 else:
                     group.due = group.round_began + ttl / 3
                 if link:  # a node loses the keep-alives that it has forwarded to a leader which then fails
-                    self._send(link, [s for s in group.sessions if s.acknowledged < group.round_began - 0.001], now)
+                    unacknowledged = [s for s in group.sessions if s.acknowledged < group.round_began - 0.001]
+                    self._send(link, [s for s in unacknowledged if not s.skips_renewal()], now)
             due = min(due, group.due)
         return due
 

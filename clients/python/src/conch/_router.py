@@ -29,7 +29,7 @@ from ._workers import _log_later
 _PROBE_INTERVAL = 3.0
 _SLOW_REQUEST = 0.25  # the age of a request at which the node is probed
 _FIRST_PROBE_TIMEOUT = 0.25  # on a new client's first connection, if there is another address
-_PROBE_TIMEOUT, _MAX_PROBE_TIMEOUT = 1.0, 4.0  # the second is for a node whose last probe was slow
+_MIN_PROBE_TIMEOUT, _PROBE_TIMEOUT, _MAX_PROBE_TIMEOUT = 0.5, 1.0, 4.0  # the last is for a node whose last probe was slow
 _MIN_STEP = 0.25  # between two dials of a search, and before a rejected probe is repeated
 _BALANCER_STEP = 0.2  # between two dials of a lone address, which may lead to another node each time
 _MAX_BALANCER_LINKS = 12
@@ -38,6 +38,9 @@ _STANDBY_DELAY, _MAX_STANDBY_DELAY = 3.0, 300.0  # on average; the delay grows w
 _STANDBY_CHECK = 30.0  # less than the idle timeouts of nodes and of common load balancers
 _RETURN_INTERVAL = 30.0
 _STALL_PAUSE = 3.0  # after a stall, in which no optional link is dialed or probed: each system call may cost another stall
+
+_REJECTED_PAUSE = 2.0  # at most, before an address is dialed again whose node has rejected Hello with one of these codes:
+_PERMANENT_REJECTIONS = "UNAUTHENTICATED", "PERMISSION_DENIED", "CELL_NOT_FOUND", "INVALID_ARGUMENT"
 
 
 class _Traffic(Protocol):
@@ -80,6 +83,7 @@ class _Router:
         self._may_pipeline = True  # requests may travel behind the next Hello
         self._has_timed_out = False  # a link of this search has; a lone address then gets one attempt at a time
         self._dial_at = -math.inf
+        self._rejected_link: Optional[_Link] = None  # whose address pauses, unless the credential changes
         self._standby_at, self._standby_delay = math.inf, _STANDBY_DELAY
         self._return_at = math.inf
         self._return_link: Optional[_Link] = None  # to a better endpoint; it becomes current when it answers
@@ -155,7 +159,7 @@ class _Router:
 
     def _overdue_at(self, link: _Link, now: float) -> float:
         asked = max(link.asked or now, self.resumed)
-        timeout = max(_MIN_STEP, min(_PROBE_TIMEOUT, self._demand.shortest_ttl() / 10))
+        timeout = max(_MIN_PROBE_TIMEOUT, min(_PROBE_TIMEOUT, self._demand.shortest_ttl() / 10))
         if link.answered is None and len(self._addresses.current(now)) + len(self._addresses.endpoints) > 2:
             return asked + _FIRST_PROBE_TIMEOUT
         overdue_at = asked + min(_MAX_PROBE_TIMEOUT, max(timeout, 2 * link.latency))
@@ -172,6 +176,8 @@ class _Router:
             self._dial_at = now + (2 * self._step(now) if standbys else 0)  # the standby may have to wait for an election
         if now < self._dial_at:
             return self._dial_at
+        if self._rejected_link and self.has_new_credential(self._rejected_link):
+            self._rejected_link.address.retry_at, self._rejected_link = now, None
         addresses, busy = self._addresses.current(now), [link.address for link in self.links]
         free = [address for address in addresses if address not in busy]
         if not free and len(self._addresses.endpoints) == 1 and self._may_add_link():
@@ -286,6 +292,7 @@ class _Router:
         if link is self.current:
             self.failing_since, self.rejection, self._has_timed_out, self._may_pipeline = None, None, False, True
             self._silences.clear()
+            self._rejected_link = None
             self._has_tls_mismatch = False
             self._note_serving(link, now)
         self._close_surplus_links()
@@ -338,7 +345,7 @@ class _Router:
         # A link that has worked may have been closed for being idle. After a node's failure, its clients arrive at different times.
         address.retry_at = now + (_random.uniform(0, 0.05) if link and link.answered else _random.uniform(0.1, 0.5))
         if isinstance(error, ConchError):
-            self._record_rejection(address, error, was_accepted)
+            self._record_rejection(address, error, link)
             return
         if isinstance(error, _HTTPResponse) and not address.is_http_proxy:
             address.is_http_proxy, address.tried, address.retry_at = True, -math.inf, now
@@ -351,14 +358,14 @@ class _Router:
         if not self._serving and _WRONG_KEY in self._silences.values() and len(self._silences) == len(self._addresses.endpoints):
             self._traffic.reject_all(self.describe_failure())
 
-    def _record_rejection(self, address: _Address, error: ConchError, was_accepted: bool) -> None:
+    def _record_rejection(self, address: _Address, error: ConchError, link: Optional[_Link]) -> None:
         self.rejection = error
         if error.code == "CELL_ELSEWHERE":
             self._silences[address.endpoint] = error.message
             named = [e for e in error.details.get("endpoints", []) if re.fullmatch(r"\S+:\d+", e)]
             self._addresses.redirect(_read_endpoints(",".join(named)) if named else [])
-        elif not _is_transient(error) and not was_accepted:  # an accepted credential may have been replaced, so the next link decides
-            address.retry_at = _now() + _jitter(1.0)
+        elif error.code in _PERMANENT_REJECTIONS and not (link and link.node):  # after an accepted Hello, the next link decides
+            address.retry_at, self._rejected_link = _now() + _jitter(_REJECTED_PAUSE), link
             if not self.current:
                 self._traffic.reject_all(error)
 

@@ -12,16 +12,18 @@ from ._call import _Outcome
 from ._clock import _now, _wall_clock
 from ._codec import _Message
 from ._dispatcher import _SILENCE_TIMEOUT, _Request, _Task
-from ._errors import ConchError, NotGranted
+from ._errors import ConchError, NotGranted, _wait_timed_out
 from ._hold_state import _HoldState
 from ._link import _Link
 from ._messages import _describe_rejection, _error_of, _is_transient
 from ._options import _labels, _with_defaults
+from ._standby_log import _StandbyLog
 from ._workers import _log_later
 
 _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
 _MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
+_OUTAGE_GRACE = 1.0  # seconds after its timeout for which a waiter awaits the response of a cluster that is failing
 _SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
 _random_bytes = getattr(os, "getrandom", os.urandom)  # urandom releases the interpreter lock, so the engine would queue behind callers
 
@@ -58,14 +60,13 @@ class _Session(_Task):
         self.id = 0
         self.opening = {"nonce": _random_bytes(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
         self.opening_links: List[_Link] = []  # that OpenSession was sent on
-        self.has_timed_out = False  # before it was open
+        self.has_timed_out = False  # while the cluster was failing
         self.link: Optional[_Link] = None  # on which the session was last opened or attached
         self.sequence = 0  # of its last request that changes something
         self.acknowledged = -math.inf
         self._created = 0  # the Unix time in milliseconds that makes OpenSession with a claim safe to repeat
         self._may_combine = self._is_easy_to_abandon() and self.began >= self.dispatcher.separate_until
         self._was_combination_rejected = self._may_fill_quota = False
-        self._opened = math.inf
         self._is_attached = False  # the current link gets its events, and none was missed
         self._sent = -math.inf  # when the last request was sent
 
@@ -73,6 +74,8 @@ class _Session(_Task):
         self.claim_sequence = 0  # of the claim that the cluster may have; 0: it has none
         self._under = wait.under + wait.enclosing
         self._is_claimed = False  # the cluster has queued or granted it
+        self._was_queued = False
+        self._standby_log: Optional[_StandbyLog] = None  # of a candidate that was queued
         self._grant: Optional[_Message] = None
         self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
         self._writes: List[_Write] = []  # one for each caller that waits
@@ -183,18 +186,36 @@ class _Session(_Task):
             self._fail(error)
 
     def inspect(self, now: float) -> float:
-        hold = self._hold
-        if hold.token or (self.id and self._wait.seconds is None and not self._under):
-            return math.inf  # such a waiter keeps its session and its place through an outage
-        due = max(hold.deadline, self._opened + self.ttl * _SAFE) if self.id else self.give_up_at()
+        if self._hold.token:
+            return math.inf
+        is_failing = self.dispatcher.router.failing_since is not None
+        if self._standby_log and is_failing and now >= self.acknowledged + self.ttl:
+            self._standby_log.warn_of_outage(now)
+        due = self._timeout_at(is_failing)
         if now < due:
             return due
-        if self.id:
-            hold.expire()
-        else:
-            self.has_timed_out = True
-            self._fail(self.timeout_error())
+        self.has_timed_out = is_failing or not self.id
+        self._fail(_wait_timed_out(self._hold.name) if self._was_queued else self.timeout_error())
         return math.inf
+
+    def _timeout_at(self, is_failing: bool) -> float:
+        """Return when the wait ends without a response. The cluster's clock stands still in an outage, so the client counts too."""
+        if not self.id:
+            return self.give_up_at()
+        if self._wait.seconds is None:
+            return math.inf
+        end = self._wait.began + self._wait.seconds
+        if not self._was_queued:
+            return max(end, self.give_up_at())
+        return end + (_OUTAGE_GRACE if is_failing else _SILENCE_TIMEOUT)  # the cluster's own response names the holder
+
+    def skips_renewal(self) -> bool:
+        """Report whether the grant still waits for its caller, who may hang. The session then expires, unless the caller wakes up."""
+        hold = self._hold
+        if not hold.token or hold.delivered:
+            return False
+        hold.has_missed_renewal = True
+        return True
 
     def _fail(self, error: ConchError) -> None:
         self.stop(error)
@@ -203,7 +224,7 @@ class _Session(_Task):
 
     def _on_opened(self, link: _Link, result: _Message) -> None:
         hold, now = self._hold, _now()
-        self.id, self.link, self._opened = result["session"], link, now
+        self.id, self.link = result["session"], link
         self._is_attached = len(self.opening_links) == 1  # the events of an earlier request may have gone to another link
         hold.session, hold.renewed, hold.deadline = str(self.id), self.acknowledged, self.acknowledged + self.ttl * _SAFE
         self.dispatcher.renewals.add(self, now)
@@ -260,6 +281,8 @@ class _Session(_Task):
         hold = self._hold
         if hold.is_live():  # after the deadline, an acknowledgement does not bring the lock back
             hold.renewed, hold.deadline = self.acknowledged, self.acknowledged + self.ttl * _SAFE
+            if hold.next_renewal:
+                hold.next_renewal.set()
 
     def on_claim_event(self, event: _Message) -> None:
         if event.get("sequence") != self.claim_sequence:
@@ -293,7 +316,12 @@ class _Session(_Task):
     def _on_claim_state(self, state: _Message, is_fresh: bool = False) -> None:
         """Handle a queued or granted claim. is_fresh: the state is from an attach, which does not wait in the queue."""
         hold, self._is_claimed = self._hold, True
-        if hold.token or "token" not in state:
+        if hold.token:
+            return
+        if "token" not in state:
+            if hold.kind == "elections" and not self._was_queued:
+                self._standby_log = _StandbyLog(self.dispatcher, hold.name)
+            self._was_queued = True
             return
         fields, self._grant = hold.options.fields, state
         if "atMostMs" in fields:  # the time that is left counts from sending the request, so the holder stops first
