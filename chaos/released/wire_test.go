@@ -30,7 +30,7 @@ func TestWireProtocolIsCompatibleWithNewestRelease(t *testing.T) {
 		minLines  int
 	}{
 		{"api/conch.pb.go", api.File_conch_proto, 500},
-		{"etcd/queue/queue.pb.go", queue.File_queue_proto, 30},
+		{"frontend/etcd/queue/queue.pb.go", queue.File_queue_proto, 30},
 	} {
 		t.Run(c.current.Path(), func(t *testing.T) {
 			old := describeContract(releasedWire(t, filepath.Join(Newest().NeedSource(t), c.generated)))
