@@ -68,7 +68,8 @@ export type ModeOptions = {
     and?: string[];
     /**
      * The locks that the caller keeps while it waits. A wait that could never end because of them throws a
-     * ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+     * ConchError with the code DEADLOCK, and the request passes the waiters that they block. If one of them is lost, the call throws its
+     * error Lost.
      */
     under?: Claim[];
     /**
@@ -325,7 +326,7 @@ export type ClientOptions = {
      */
     cell?: string;
     /**
-     * Logs lost locks, node changes and retried errors.
+     * Logs elections, losses, failovers and retries.
      */
     logger?: {
         info(message: string): void;
@@ -408,7 +409,7 @@ declare class Claim {
      * Call it after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
      */
     release: () => Promise<void>;
-    /** Releases the lock at the end of a block with await using. */
+    /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
     [Symbol.asyncDispose](): Promise<void>;
 }
 /** A client of one cluster. Any number of tasks can share it. */

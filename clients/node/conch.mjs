@@ -39,7 +39,8 @@
  * @property {string[]} [or] Accepts one of these locks instead. The claim's name says which lock was granted.
  * @property {string[]} [and] Acquires these locks too, atomically and with one token.
  * @property {Claim[]} [under] The locks that the caller keeps while it waits. A wait that could never end because of them throws a
- *   ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+ *   ConchError with the code DEADLOCK, and the request passes the waiters that they block. If one of them is lost, the call throws its
+ *   error Lost.
  * @property {number} [capacity] Makes the lock a semaphore with this many permits in total.
  * @property {number} [permits] How many of the semaphore's permits to acquire; 1 by default.
  */
@@ -154,7 +155,7 @@
  * @property {TLS} [tls] Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs elections, losses, failovers and retries.
  */
 
 import * as util from 'node:util';
@@ -794,12 +795,12 @@ const engineText = `'use strict';
 
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
-const node_os = require('node:os');
+const node_fs = require('node:fs');
 const node_timers = require('node:timers');
+const node_os = require('node:os');
 const node_net = require('node:net');
 const nodeTls = require('node:tls');
 const node_crypto = require('node:crypto');
-const node_fs = require('node:fs');
 const node_util = require('node:util');
 const node_dns = require('node:dns');
 require('node:path');
@@ -917,11 +918,55 @@ const retryPauseMs = (failures) => jitter(Math.min(minRetryPauseMs * failures, m
 /** The reason with which a holder closes a session that it has lost, or given up. */
 const lostReason = "lost";
 
+// The errors of the client, and which of them permit a retry.
+
+/** The cluster has rejected a request, or no node responds. */
+class ConchError extends Error {
+  /**
+   * Creates an error whose message ends with its code.
+   * @param {string} code The error code of the API, such as HELD.
+   * @param {string} message
+   * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
+   */
+  constructor(code, message, details = {}) {
+    super(\`\${message} (\${code})\`);
+    this.name = new.target.name;
+    /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
+    this.code = code;
+    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
+    this.details = details;
+  }
+}
+
+/** Another client holds the lock, and the time for waiting is over. */
+class NotGranted extends ConchError {}
+
+/** Another client may hold the lock now: stop the work that it protects. */
+class Lost extends ConchError {}
+
+// A minifier renames classes, but programs compare error.name.
+for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Object.defineProperty(type, "name", { value });
+
+/** The codes after which the same request may succeed later, or at another node. */
+const retryableCodes = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
+
+/** @param {any} error @returns {string} */
+const messageOf = (error) => error?.message || error?.code || String(error);
+
 // What the engine does for one caller.
 
 
 const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
 const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+const maxRetryAfterMs = 1_000;
+
+/** Reports whether the same request may succeed later. A node that is starting says NOT_ENABLED. @param {Failure} failure */
+function isTransient(failure) {
+  return retryableCodes.includes(failure.code) || (failure.code === "NOT_ENABLED" && failure.retryAfterMs > 0);
+}
+
+/** Returns by how much a node extends the pause before a retry. @param {Failure} failure */
+const retryAfterMs = (failure) => Math.min(failure.retryAfterMs ?? 0, maxRetryAfterMs);
 
 /**
  * A task has at most one request in flight, and computes that request from its state. So nothing is queued for a retry: after a
@@ -945,6 +990,11 @@ class Task {
     this.id = id;
     /** Identifies the Client, because clients with equal settings share an engine. @type {number} */
     this.client = client;
+  }
+
+  /** Reports whether an exiting process waits for the task. */
+  get delaysExit() {
+    return false;
   }
 
   /** Returns what the task needs from a link, if anything. @param {Link} _link @returns {Request | undefined} */
@@ -1065,6 +1115,8 @@ class Closing extends Task {
   #isCancelled;
   #hasToldCaller = false;
   #isOverdue = false;
+  #isDelayed; // nothing may be sent yet, because any request would confirm that the work has stopped
+  #giveUpAt = Infinity;
 
   /**
    * @param {Session} session
@@ -1077,11 +1129,13 @@ class Closing extends Task {
    * @param {boolean} [how.isSessionOver] The holder has lost its session, or has given the session up.
    * @param {boolean} [how.isTransferred]
    * @param {boolean} [how.hasTemporaryKeys] The caller waits until they are deleted.
+   * @param {number} [how.delayMs] For which the work may go on after a loss. The caller does not wait for that.
    */
   constructor(session, how) {
     super(session.engine, { op: "close", id: session.id, client: session.client });
     this.#session = session;
     this.#how = how;
+    this.#isDelayed = Boolean(how.delayMs);
     this.#sessionID = session.sessionID;
     this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
@@ -1100,8 +1154,17 @@ class Closing extends Task {
     if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
   }
 
-  /** @param {Link} link @returns {Request} */
+  get delaysExit() {
+    return !this.#isOverdue;
+  }
+
+  get #delayEndsAt() {
+    return this.beganAt + (this.#how.delayMs ?? 0);
+  }
+
+  /** @param {Link} link @returns {Request | undefined} */
   nextRequest(link) {
+    if (this.#isDelayed) return undefined;
     const session = this.#sessionID;
     if (!session) return ["openSession", this.#session.opening];
     const isKnown = link === this.#knownLink || this.#session.isKnownTo(link);
@@ -1137,16 +1200,27 @@ class Closing extends Task {
     this.#end();
   }
 
+  /** Gives up, but a delayed confirmation still gets its attempt. */
+  onClientClosed() {
+    if (!this.#isDelayed) return this.#end();
+    this.#giveUpAt = this.#delayEndsAt + silenceTimeoutMs;
+  }
+
   /** A caller waits while the session lives, and while any node decides requests. @param {number} time */
   expire(time) {
-    if (this.#isOverdue) return Infinity;
+    if (this.#isDelayed && time >= this.#delayEndsAt) {
+      this.#isDelayed = false;
+      this.engine.dispatcher.advance(this);
+    }
+    if (time >= this.#giveUpAt) this.#end();
+    if (this.#isOverdue) return this.#isDelayed ? this.#delayEndsAt : this.#giveUpAt;
     const sessionEnd = Math.max(this.#session.deadline, this.beganAt + minWaitMs);
     const overdueAt = Math.min(sessionEnd, Math.max(this.beganAt, this.engine.dispatcher.decidedAt) + silenceTimeoutMs);
-    if (time < overdueAt && !this.#how.isOutage) return overdueAt;
+    if (time < overdueAt && !this.#how.isOutage && !this.#isDelayed) return overdueAt;
     this.#isOverdue = true;
     this.emit("closed", { ...this.#outcome(), isOverdue: true });
     if (!this.#sessionID && this.engine.withdrawals.add(this).size > maxWithdrawals) this.#end();
-    return Infinity;
+    return this.#isDelayed ? this.#delayEndsAt : Infinity;
   }
 
   #continueInBackground() {
@@ -1164,41 +1238,6 @@ class Closing extends Task {
     this.finish("closed", this.#isCancelled ? undefined : this.#outcome());
   }
 }
-
-// The errors of the client, and which of them permit a retry.
-
-/** The cluster has rejected a request, or no node responds. */
-class ConchError extends Error {
-  /**
-   * Creates an error whose message ends with its code.
-   * @param {string} code The error code of the API, such as HELD.
-   * @param {string} message
-   * @param {Record<string, any>} [details] Such as holder, since, holder_labels and stopping.
-   */
-  constructor(code, message, details = {}) {
-    super(\`\${message} (\${code})\`);
-    this.name = new.target.name;
-    /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
-    this.code = code;
-    /** The fields of the cluster's error response, such as holder, since, holder_labels and stopping. */
-    this.details = details;
-  }
-}
-
-/** Another client holds the lock, and the time for waiting is over. */
-class NotGranted extends ConchError {}
-
-/** Another client may hold the lock now: stop the work that it protects. */
-class Lost extends ConchError {}
-
-// A minifier renames classes, but programs compare error.name.
-for (const [value, type] of Object.entries({ ConchError, NotGranted, Lost })) Object.defineProperty(type, "name", { value });
-
-/** The codes after which the same request may succeed later, or at another node. */
-const retryableCodes = ["UNKNOWN_OUTCOME", "NO_LEADER", "OVERLOADED", "UNAVAILABLE"];
-
-/** @param {any} error @returns {string} */
-const messageOf = (error) => error?.message || error?.code || String(error);
 
 // The protocol's messages, for the codec. Generated from api/conch.proto by make generate. Do not edit.
 
@@ -1950,7 +1989,6 @@ const maxInFlight = 1024;
 const maxBytesInFlight = 256 << 10;
 
 const maxRequestBytes = maxPacketBytes - 16; // a larger request would end the stream, and so would each retry
-const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const minSweepGapMs = 10; // between two looks at the timeouts of all tasks
 
 /** The tasks of one engine. */
@@ -2013,7 +2051,7 @@ class Dispatcher {
   retry(task, failure) {
     task.lastError = failure;
     task.failures++;
-    const until = now() + Math.min(failure.retryAfterMs ?? 0, maxRetryAfterMs) + retryPauseMs(task.failures);
+    const until = now() + retryAfterMs(failure) + retryPauseMs(task.failures);
     this.#paused.set(task, until);
     this.expireAt(until);
   }
@@ -2088,7 +2126,7 @@ class Dispatcher {
     this.#forgetRequest(task);
     this.advance(task);
     if (error?.definite) task.discountRequest();
-    if (error && isRetryable(task, error)) {
+    if (error && isTransient(error) && (task.isRepeatable || error.definite)) {
       this.retry(task, error);
       if (error.code !== "OVERLOADED") link.probe();
     } else if (error?.code === "UNAUTHENTICATED") {
@@ -2134,12 +2172,6 @@ class Dispatcher {
     this.#watches.delete(task.requestID);
     task.requestID = 0;
   }
-}
-
-/** @param {Task} task @param {Failure} failure */
-function isRetryable(task, { code, definite, retryAfterMs }) {
-  const isStarting = code === "NOT_ENABLED" && retryAfterMs > 0;
-  return (retryableCodes.includes(code) || isStarting) && (task.isRepeatable || definite);
 }
 
 // Keep-alives, and the events of sessions.
@@ -2262,7 +2294,8 @@ class Renewals {
     const link = this.#engine.router.current;
     if (!link) return;
     const number = Math.max(1, Math.floor(time));
-    const entries = sessions.filter((session) => session.isKnownTo(link)).map(({ sessionID }) => ({ session: sessionID, number }));
+    const renewed = sessions.filter((session) => session.isKnownTo(link) && session.mayBeRenewed());
+    const entries = renewed.map(({ sessionID }) => ({ session: sessionID, number }));
     if (!entries.length) return;
     for (let i = 0; i < entries.length; i += maxKeepAlives) link.send({ keepAlive: { sessions: entries.slice(i, i + maxKeepAlives) } });
     link.probe();
@@ -2692,7 +2725,7 @@ class Router {
   /** @type {Link[]} */
   #links = [];
   #isSearching = false;
-  #searchDials = 0;
+  #dialsOneByOne = false; // a node is overloaded or an attempt has timed out, so a balancer gets one attempt at a time
   #dialAt = -Infinity;
   #standbyAt = Infinity;
   #standbyDelayMs = 0;
@@ -2787,10 +2820,8 @@ class Router {
     const time = now();
     this.heardAt = time;
     const isSpare = link !== this.current && !this.#isSearching;
-    // WhoAmI rejects an unknown token even while authentication is disabled. If the token matters, the node ends the stream.
-    const isAnswer = !error || error.code === "UNAUTHENTICATED";
-    const failsProbe = id === probeID && !isAnswer && (isSpare || rejections.includes(error.code));
-    if (error && (id === helloID || error.code === "CELL_ELSEWHERE" || failsProbe)) {
+    if (error?.code === "OVERLOADED" && (id === helloID || id === probeID) && !isSpare) this.#dialsOneByOne = true;
+    if (error && (id === helloID || error.code === "CELL_ELSEWHERE")) {
       this.onFailure(link, error);
     } else if (id === helloID) {
       link.hello = hello;
@@ -2800,12 +2831,13 @@ class Router {
       this.#warnOfExpiry(link, time);
     } else if (id !== probeID) {
       if (link === this.current) this.#engine.dispatcher.onResponse(link, response, time);
-    } else if (isAnswer || error.code === "OVERLOADED") {
-      this.#onAnswer(link, time);
+    } else if (!error || !isTransient(error)) {
+      this.#onAnswer(link, time); // each request gets its own error, and if the token matters, the node ends the stream
     } else {
+      link.probeAgainAt = time + minStepMs + retryAfterMs(error); // another probe costs the node far less than another handshake
+      if (isSpare) return;
       this.nodeError = error;
       this.#lastProblem = \`\${error.message} (\${error.code})\`;
-      link.probeAgainAt = time + minStepMs; // another probe costs the node far less than another handshake
     }
   }
 
@@ -2859,7 +2891,10 @@ class Router {
       else this.#drop(link);
     }
     const silentAt = Math.max(link.probedAt ?? Infinity, link.transferringUntil) + silenceTimeoutMs * (isCurrent ? 2 : 1);
-    if (time >= silentAt) this.onFailure(link, { code: "NETWORK", message: "no response" });
+    if (time >= silentAt) {
+      this.#dialsOneByOne ||= this.#isSearching && link.answeredAt === undefined;
+      this.onFailure(link, { code: "NETWORK", message: "no response" });
+    }
     return Math.min(link.authenticateAt, link.probeAgainAt, silentAt);
   }
 
@@ -2878,7 +2913,8 @@ class Router {
   /** Returns when the probe in flight starts a search. @param {Link} link @param {number} time */
   #overdueAt(link, time) {
     const stepMs = this.#stepMs();
-    let timeoutMs = Math.min(Math.max(2 * minStepMs, stepMs, 2 * link.latencyMs), maxProbeTimeoutMs);
+    const usualMs = this.#engine.renewals.hasSessions ? Math.max(2 * minStepMs, stepMs) : maxStepMs;
+    let timeoutMs = Math.min(Math.max(usualMs, 2 * link.latencyMs), maxProbeTimeoutMs);
     if (link.answeredAt === undefined) timeoutMs = this.#addresses.mayBeBalanced ? maxStepMs : minStepMs;
     const overdueAt = (link.probedAt ?? time) + timeoutMs;
     if (link.transferringUntil <= overdueAt) return overdueAt;
@@ -2891,7 +2927,6 @@ class Router {
     const standbys = this.#links.filter((link) => link !== this.current && link.answeredAt !== undefined);
     for (const link of standbys) link.probe();
     this.#isSearching = true;
-    this.#searchDials = 0;
     if (standbys.length) this.#dialAt = time + 2 * this.#dialPauseMs(time); // the standby may have to wait for an election
     if (this.outageBeganAt !== Infinity) return;
     this.outageBeganAt = this.current?.probedAt ?? time;
@@ -2902,7 +2937,8 @@ class Router {
   #dialNext(time) {
     const all = this.#addresses.list(time);
     const isBalancer = all.length === 1 && this.#addresses.mayBeBalanced;
-    const mayShare = isBalancer && this.#links.length < maxBalancerLinks;
+    const isAttempting = this.#links.some((link) => link.answeredAt === undefined);
+    const mayShare = isBalancer && this.#links.length < maxBalancerLinks && !(this.#dialsOneByOne && isAttempting);
     const unused = all.filter((address) => mayShare || !this.#links.some((link) => link.address === address));
     const address = leastRecentlyFailed(unused.filter(({ retryAt }) => time >= retryAt), time);
     if (!address) {
@@ -2910,8 +2946,7 @@ class Router {
       return;
     }
     const isFirst = !this.#links.length && !this.#engine.renewals.hasSessions && !this.rejection && all.every(({ failures }) => !failures);
-    const balancerMs = ++this.#searchDials < maxBalancerLinks ? balancerStepMs : silenceTimeoutMs / 2;
-    this.#dialAt = time + (isBalancer ? balancerMs : this.#dialPauseMs(time));
+    this.#dialAt = time + (isBalancer ? balancerStepMs : this.#dialPauseMs(time));
     const link = this.#dial(address, false);
     if (!link || !isFirst) return;
     // Requests travel behind Hello, which saves a round trip. They may do so on only one connection.
@@ -2979,6 +3014,7 @@ class Router {
     if (this.outageBeganAt !== Infinity) dispatcher.expireAt(time);
     this.#addresses.noteSuccess(link.address);
     this.#hasTlsMismatch = false;
+    this.#dialsOneByOne = false;
     this.#lastNode = node;
     this.#lastProblem = "";
     this.#isSearching = false;
@@ -3192,10 +3228,12 @@ const safeFraction = 0.9; // the part of the TTL in which the holder may rely on
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 const renewalDelayMs = 20; // by which an early keep-alive waits for other sessions that need one
+const outageWarningIntervalMs = 30_000;
 
 /**
  * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
- * and its place through an outage. Once the session has ended for its caller, it gets no keep-alive.
+ * and its place through an outage. The session gets no keep-alive between the grant and the caller's taking it, so that a program that
+ * hangs loses the grant, and none after it has ended for its caller.
  */
 class Session extends Task {
   /** The cluster's ID of the session; 0 until it is known. */
@@ -3215,6 +3253,8 @@ class Session extends Task {
   /** The names of the granted locks. @type {string[]} */
   names = [];
   token = 0;
+  /** The caller's code has got the grant. */
+  isTaken = false;
 
   #command;
   #waitDeadline;
@@ -3233,7 +3273,10 @@ class Session extends Task {
   #grant;
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #neededMs; // how much of the session must remain for the grant to be handed over
-  #isHeld = false; // the caller has got the grant
+  #isHeld = false; // the grant was sent to the caller
+  #hasMissedRenewal = false;
+  #outageWarningAt = -Infinity; // before which a candidate does not warn again
+  #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
   #endedAt = Infinity;
   #stalledMs = 0; // the engine's total at the last renewal
   /** @type {{ id: number, operation: string, body: Message, isSent?: boolean, outcome?: Message }[]} */
@@ -3262,6 +3305,27 @@ class Session extends Task {
 
   get #hasEnded() {
     return this.#endedAt !== Infinity;
+  }
+
+  /** Reports whether the caller's work holds the lock. */
+  get isInUse() {
+    return this.isTaken && !this.#hasEnded;
+  }
+
+  /** A release waits for a write. */
+  get delaysExit() {
+    return this.#close !== undefined && !this.#close.delayMs;
+  }
+
+  /** Reports whether a keep-alive that is due may be sent. Otherwise, it follows when the grant is taken. */
+  mayBeRenewed() {
+    this.#hasMissedRenewal = this.#isHeld && !this.isTaken;
+    return !this.#hasMissedRenewal;
+  }
+
+  onTaken() {
+    this.isTaken = true;
+    if (this.#hasMissedRenewal) this.engine.run(() => this.engine.renewals.renewBy(this, this.renewedAt + this.ttlMs / 3));
   }
 
   /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
@@ -3333,16 +3397,38 @@ class Session extends Task {
   expire(time) {
     if (this.#isHeld) return this.#expireHold(time);
     if (this.#hasEnded) return Infinity;
+    return Math.min(this.#warnOfOutage(time), this.#expireWait(time));
+  }
+
+  /** Lets a candidate warn of an outage that outlasts its TTL, and returns when to look again. @param {number} time */
+  #warnOfOutage(time) {
+    const { router } = this.engine;
+    if (this.operation !== "campaign" || !(this.sessionID || this.#command.hasWaited)) return Infinity;
+    const warnAt = Math.max(router.outageBeganAt + this.ttlMs, this.#outageWarningAt);
+    if (time < warnAt) return warnAt;
+    const { message } = router.rejection ?? router.nodeError ?? router.describeOutage();
+    const outage = \`no service from the cluster for \${Math.round((time - router.outageBeganAt) / 1000)} s\`;
+    this.emit("log", { code: "OUTAGE", message: \`election \${JSON.stringify(this.name)}: \${outage}: \${message}; still campaigning\` });
+    this.#outageWarningAt = time + outageWarningIntervalMs;
+    return this.#outageWarningAt;
+  }
+
+  /** @param {number} time */
+  #expireWait(time) {
     const { waitMs, hasWaited } = this.#command;
-    const { rejection, nodeError } = this.engine.router;
+    const { rejection, nodeError, outageBeganAt } = this.engine.router;
     if (!this.sessionID) {
       // A first call fails in an outage, because its endpoints may be wrong.
       if (hasWaited && time < this.#waitDeadline) return this.#waitDeadline;
       return this.failWithoutService(time, Math.min(Math.max(silenceTimeoutMs, waitMs ?? Infinity), leaderlessTimeoutMs));
     }
-    // The cluster ends the wait itself, unless it is unreachable.
-    const giveUpAt = Math.min(Math.max(this.deadline, this.#waitDeadline + silenceTimeoutMs), this.#waitDeadline + leaderlessTimeoutMs);
-    if (time >= giveUpAt || (rejection && time >= this.deadline)) {
+    // The cluster ends the wait itself, but its clock stands still in an outage. A request that is not queued may only be slow.
+    const isQueued = this.#isClaimed && !this.#grant;
+    const graceMs = isQueued ? 0 : Math.min(this.deadline - this.#waitDeadline, leaderlessTimeoutMs);
+    const giveUpAt = this.#waitDeadline + Math.max(silenceTimeoutMs, graceMs);
+    if (time >= giveUpAt && isQueued && outageBeganAt === Infinity) {
+      this.fail({ code: "WAIT_TIMED_OUT", message: "the time for waiting is over" });
+    } else if (time >= giveUpAt || (rejection && time >= this.deadline)) {
       this.fail(rejection ?? nodeError ?? this.lastError ?? this.engine.router.describeOutage());
     }
     return Math.min(giveUpAt, Math.max(this.deadline, time + 1_000));
@@ -3356,7 +3442,7 @@ class Session extends Task {
     if (this.#hasEnded) return;
     this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
     this.stop();
-    if (!this.#isHeld) this.close({ isOutage: !this.sessionID && retryableCodes.includes(failure.code) });
+    if (!this.#isHeld) this.close({ isOutage: retryableCodes.includes(failure.code) });
   }
 
   /** Stops the keep-alives. The session stays open until close, because its end would tell the cluster that the work has stopped. */
@@ -3489,6 +3575,7 @@ class Session extends Task {
 
   /** @param {Message} state Of a claim that is queued or granted. @param {number} time */
   #onClaimState(state, time) {
+    if (!state.token && !this.#isClaimed) this.#onQueued();
     this.#isClaimed = true;
     if (!state.token || this.#isHeld || this.#hasEnded) return;
     this.#grant = state;
@@ -3505,17 +3592,24 @@ class Session extends Task {
     this.#handOver(time);
   }
 
+  #onQueued() {
+    this.engine.dispatcher.expireAt(this.#waitDeadline + silenceTimeoutMs);
+    if (this.operation === "campaign") this.emit("standby");
+  }
+
   /** @param {number} time */
   #handOver(time) {
     if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
     if (this.deadline - time < this.#neededMs) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
-    const { token, names, term, predecessor } = this.#grant;
+    const { token, names, term, predecessor, conflictToken } = this.#grant;
     const { host, dispatcher } = this.engine;
     this.#isHeld = true;
     this.token = token;
     this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
     const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
-    this.emit("granted", { session: this.sessionID, token, names: this.names, term, predecessor, deadline, maxHoldDeadline });
+    const takeBy = deadline - Math.min(this.ttlMs / 10, (this.deadline - time) / 2); // leaves time for a keep-alive
+    const grant = { session: this.sessionID, token, names: this.names, term, predecessor, conflictToken };
+    this.emit("granted", { ...grant, deadline, takeBy, maxHoldDeadline });
     dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
   }
 
@@ -3538,18 +3632,20 @@ class Session extends Task {
     if (!this.#hasEnded) {
       const endsAt = Math.min(this.deadline, this.#maxHoldDeadline);
       if (time < endsAt) return endsAt;
-      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() });
+      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() }, !this.isTaken);
       else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
     }
     const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
     if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: \`\${this.name}: no node has confirmed the write in time\` });
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
-    const forgetAt = this.#endedAt + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
+    if (this.engine.router.outageBeganAt !== Infinity) this.#unreachableAt = time; // the cluster's clock may stand still
+    const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
     if (time >= forgetAt) this.finish("closed");
-    return time < dropAt ? dropAt : forgetAt;
+    return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
   }
 
   #describeExpiry() {
+    if (this.#hasMissedRenewal && !this.isTaken) return "the event loop was blocked when the lock was granted";
     const stalledMs = this.engine.stalledMs - this.#stalledMs;
     const { rejection } = this.engine.router;
     if (rejection) return \`the cluster rejects the \${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: \${rejection.message}\`;
@@ -3710,6 +3806,42 @@ class Subscription extends Task {
   }
 }
 
+// The warning about a holder whose event loop is blocked. Its locks are still renewed, because its work cannot be told to stop.
+
+const watchdogIntervalMs = 5_000;
+const blockedMs = 60_000;
+
+/** Pings the callers' thread while it holds a lock, and warns once if a ping gets no response. */
+class Watchdog {
+  #ping;
+  #warn;
+  /** @type {number | undefined} */
+  #silentMs; // undefined without an open ping; it counts ticks, so that a pause of the whole process does not count
+
+  /** @param {() => void} ping @param {(message: string) => void} warn */
+  constructor(ping, warn) {
+    this.#ping = ping;
+    this.#warn = warn;
+  }
+
+  /** Is called at each interval. @param {string | undefined} name Of a lock that is held, if any. */
+  tick(name) {
+    if (name === undefined) return;
+    if (this.#silentMs === undefined) {
+      this.#silentMs = 0;
+      return this.#ping();
+    }
+    this.#silentMs += watchdogIntervalMs;
+    if (this.#silentMs !== blockedMs) return;
+    const consequence = \`this process still holds \${JSON.stringify(name)}; if it hangs, end it so that another can take over\`;
+    this.#warn(\`the event loop has been blocked for \${blockedMs / 1000} s, and \${consequence}\`);
+  }
+
+  onPong() {
+    this.#silentMs = undefined;
+  }
+}
+
 // The entry of the engine. The generator embeds it as text, which runs in a worker thread, so that a blocked event loop loses no lock.
 
 
@@ -3718,6 +3850,15 @@ const taskTypes = { call: Call, hold: Session, watch: Subscription };
 
 /** Restores the buffers in the settings for TLS. @param {string} _key @param {any} value */
 const reviveBuffer = (_key, value) => (value?.type === "Buffer" ? Buffer.from(value.data) : value);
+
+/** Prints a warning without the callers' thread, which a worker's console and the logger need. @param {string} message */
+function writeWarning(message) {
+  try {
+    node_fs.writeSync(2, \`(node:\${process.pid}) ConchWarning: \${message}\\n\`);
+  } catch {
+    // A closed or full standard error must not end the renewals.
+  }
+}
 
 /** Receives the commands of all clients of a thread, and sends them events. Both travel in batches. */
 class Host {
@@ -3731,6 +3872,9 @@ class Host {
   #events = [];
   #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
+  #watchdog = new Watchdog(() => this.#post([{ id: 0, type: "ping" }]), writeWarning);
+  /** @type {Int32Array | undefined} */
+  #exitDone; // on which the callers' thread waits while the process exits
 
   /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
   constructor(post, { labels, pauseCause }) {
@@ -3739,8 +3883,20 @@ class Host {
     this.pauseCause = pauseCause;
   }
 
-  /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
-  receive({ sentAt, commands }) {
+  /** Starts the watchdog, which is of use only in a worker. */
+  watchEventLoop() {
+    const findHeld = () => this.#sessions().find((session) => session.isInUse)?.name;
+    node_timers.setInterval(() => this.#watchdog.tick(findHeld()), watchdogIntervalMs).unref();
+  }
+
+  /** @param {{ sentAt: number, commands: Command[] } | number} batch sentAt is on the callers' clock. A number names a taken grant. */
+  receive(batch) {
+    if (typeof batch === "number") {
+      const task = this.tasks.get(batch);
+      if (task instanceof Session) task.onTaken();
+      return;
+    }
+    const { sentAt, commands } = batch;
     this.#clockOffsetMs = Math.max(this.#clockOffsetMs, sentAt - now() + suspensionErrorMs());
     for (const command of commands) this.#execute(command);
   }
@@ -3757,12 +3913,26 @@ class Host {
 
   flush() {
     if (this.#events.length) this.#post(this.#events.splice(0));
+    if (!this.#exitDone || [...this.tasks.values()].some((task) => task.delaysExit)) return;
+    Atomics.store(this.#exitDone, 0, 1);
+    Atomics.notify(this.#exitDone, 0);
   }
 
   /** Forgets an idle engine. After the last one, the callers may end the thread. @param {Engine} engine */
   retire(engine) {
     for (const [settings, other] of this.#engines) if (other === engine) this.#engines.delete(settings);
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
+  }
+
+  #sessions() {
+    return [...this.tasks.values()].filter((task) => task instanceof Session);
+  }
+
+  /** Withdraws the requests that the callers have not taken, because their process exits. @param {Command} command */
+  #exit({ done }) {
+    this.#exitDone = done;
+    for (const session of this.#sessions()) if (!session.isTaken) session.engine.run(() => session.close({}));
+    this.flush();
   }
 
   /** Returns the engine for the current settings. @param {Command} command It has the options for TLS that JSON cannot carry. */
@@ -3785,6 +3955,8 @@ class Host {
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
+    if (op === "pong") return this.#watchdog.onPong();
+    if (op === "exit") return this.#exit(command);
     if (op === "disconnect") return this.#disconnect(command);
     const task = this.tasks.get(command.hold ?? id); // it may have ended while the command was on its way
     if (op === "cancel") {
@@ -3821,7 +3993,7 @@ class Host {
     engine.run(() => {
       engine.retireAfter(lingerMs);
       for (const task of engine.dispatcher.tasks) {
-        if (task.client === client && task instanceof Closing) task.fail();
+        if (task.client === client && task instanceof Closing) task.onClientClosed();
         else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
       }
       if (!engine.dispatcher.tasks.size) engine.router.disconnect();
@@ -3955,6 +4127,8 @@ const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 const maxTurnMs = 20; // for which callers may go from one response to the next without a turn of the event loop
 const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
 
+const exitTimeoutMs = 1_000; // for which an exiting process waits for its withdrawals and releases
+
 const workerPauseCause = "this process was paused";
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
@@ -3969,6 +4143,7 @@ const workerProgram = () => `
     ((exports) => { ${engineText} })(engine);
     const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
+    host.watchEventLoop();
     port.postMessage([{ id: 0, type: "ready" }]);
   });`;
 
@@ -3980,7 +4155,7 @@ class EngineThread {
   #worker;
   /** @type {import("node:worker_threads").MessagePort | undefined} */
   #port;
-  /** @type {((batch: object) => void) | undefined} */
+  /** @type {((batch: object | number) => void) | undefined} */
   #send; // undefined until the engine is ready
   /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
   #handle; // keeps the process alive; undefined while no engine runs
@@ -4037,6 +4212,11 @@ class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
+  /** Says at once that the caller has taken a grant, because its function may block before a batch is sent. @param {number} id */
+  reportTaken(id) {
+    this.#send?.(id);
+  }
+
   /** Handles the events that have arrived, although the event loop is busy. */
   drain() {
     for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
@@ -4082,6 +4262,15 @@ class EngineThread {
     if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
   }
 
+  /** Lets the worker withdraw the requests that no code was granted, and complete the releases. A held lock is left to expire. */
+  #onExit = () => {
+    if (!this.#send || !this.#listeners.size) return;
+    const done = new Int32Array(new SharedArrayBuffer(4));
+    this.#commands.push({ op: "exit", done });
+    this.#flush();
+    Atomics.wait(done, 0, 0, exitTimeoutMs);
+  };
+
   #launch() {
     this.#launches++;
     if (!this.#prefersWorker) return this.#launchHere();
@@ -4106,6 +4295,7 @@ class EngineThread {
     this.#handle = worker;
     this.#port = port1;
     if (!this.#retained) worker.unref();
+    process.on("exit", this.#onExit);
   }
 
   /** @param {string} cause */
@@ -4129,6 +4319,7 @@ class EngineThread {
   }
 
   #dropEngine() {
+    process.off("exit", this.#onExit);
     if (this.#worker) this.#worker.terminate();
     else timers.clearInterval(/** @type {NodeJS.Timeout} */ (this.#handle));
     this.#port?.close();
@@ -4165,6 +4356,8 @@ class EngineThread {
     if (type === "ready") {
       this.#send = (batch) => this.#port?.postMessage(batch);
       this.#flush();
+    } else if (type === "ping") {
+      nextTurn().then(() => this.post({ op: "pong" })); // drain also delivers events while the event loop is blocked
     } else if (!this.#listeners.size) {
       this.#stop("it was idle");
     }
@@ -4279,6 +4472,11 @@ class Core {
     else warn(message, code);
   }
 
+  /** Reports whether messages of the level info go anywhere. */
+  get logsInformation() {
+    return Boolean(this.#config.logger) || debug.enabled;
+  }
+
   /** @param {"info" | "warn"} level @param {string} message */
   log(level, message) {
     debug("%s", message);
@@ -4374,8 +4572,28 @@ class Core {
   }
 }
 
+// Tells the log that a candidate waits, and for whom.
+
+/** Logs the standby with the leader's host. That takes a request, so it needs somebody who reads the log. @param {Hold} hold */
+async function logStandby({ core, name, decided }) {
+  if (!core.logsInformation) return;
+  const stop = new AbortController();
+  decided.then(() => stop.abort());
+  // The candidate may lack the permission to observe its election.
+  const { election } = await core.request("showElection", { name }, stop.signal).catch(() => ({}));
+  if (stop.signal.aborted) return;
+  const host = election?.leader?.labels?.host;
+  core.log("info", `election ${JSON.stringify(name)}: standby${host ? `; the leader is on ${host}` : ""}`);
+}
+
 // The caller's side of one acquisition, from its request to its release. The engine's Session does the rest.
 
+
+/** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
+const ownTokens = new Set();
+
+/** Reports whether this process holds a token, or runs under a conch command that holds it. @param {number} token */
+const isOwnToken = (token) => ownTokens.has(token) || process.env.CONCH_TOKEN === String(token);
 
 /** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
 function deferred() {
@@ -4406,7 +4624,13 @@ class Hold {
   term = 0;
   /** @type {Predecessor | undefined} */
   predecessor;
+  /** Another process leads an election with the lock's name, or holds a lock with the election's name. */
+  hasConflict = false;
 
+  /** The engine's event, if the request has failed or the lock was lost. @type {Record<string, any> | undefined} */
+  failed;
+  /** The hold has ended against the will of its holder. */
+  isLost = false;
   /** The caller has got the lock, so its end is a release, and not a withdrawal. */
   wasUsed = false;
   /** Closing the session is not enough, because it would not count as a release. */
@@ -4420,12 +4644,15 @@ class Hold {
   released = false;
 
   #id;
+  #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #takeBy = -Infinity; // after which too little of the session remains to begin work
+  #endedAt = 0;
   #doubt = ""; // why the engine gets no keep-alive acknowledged
   #resignReason = "";
-  /** @type {{ code: string, why: string } | undefined} */
+  /** @type {{ code: string, message: string } | undefined} */
   #ending;
   /** @type {Lost | undefined} */
   #reason; // this and the controller are made on demand, because most holds need neither
@@ -4449,13 +4676,14 @@ class Hold {
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
+    this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
     this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
 
-  /** Resolves with the engine's event if the request has failed, and with undefined if it was granted or ended. */
+  /** Resolves when the request was granted, or has ended. */
   get decided() {
     return this.#decided.promise;
   }
@@ -4470,9 +4698,14 @@ class Hold {
     return this.#finished.promise;
   }
 
+  /** Why the hold has ended, if it has. */
+  get ending() {
+    return this.#ending;
+  }
+
   /** The error Lost, once the hold has ended. */
   get reason() {
-    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.why}`);
+    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
     return this.#reason;
   }
 
@@ -4495,6 +4728,18 @@ class Hold {
       else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     }
     return this.#ending !== undefined;
+  }
+
+  /** Reports whether the request was granted, and recently enough. The engine does not renew a grant before it is taken. */
+  mayBeTaken() {
+    if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
+    return this.#ending === undefined;
+  }
+
+  /** Takes the grant for the caller. */
+  take() {
+    this.wasUsed = true;
+    this.core.thread.reportTaken(this.#id);
   }
 
   remainingMs() {
@@ -4523,13 +4768,14 @@ class Hold {
   end(code, why) {
     if (this.#ending) return;
     const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
-    this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", why: "the leadership was transferred" } : { code, why };
+    this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", message: "the leadership was transferred" } : { code, message: why };
+    this.#endedAt = now();
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
-    const isLoss = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
+    this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
     this.#context.runInAsyncScope(() => {
       this.#controller?.abort(this.reason);
-      if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+      if (this.isLost) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
     });
   }
 
@@ -4566,16 +4812,19 @@ class Hold {
   /**
    * Releases the lock, or withdraws a request that the caller has not used. For a lost lock, that confirms that the work has stopped.
    * If no node responds in time, the close goes on in the background. It never throws.
+   * @param {boolean} [mayStillWork] The work has not returned normally, so a child process or a query may go on. After a loss, such
+   *   work gets its lock delay: the confirmation then follows in the background.
    * @returns {Promise<{ mayStayHeld?: boolean, hasSession?: boolean }>} Says whether a withdrawal is unconfirmed.
    */
-  close() {
+  close(mayStillWork = false) {
     if (this.released) return this.#closed.promise;
     const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
     const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
+    const delayMs = mayStillWork && this.isLost ? Math.max(0, this.#endedAt + this.#lockDelayMs - now()) : 0;
     const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
     // A session that the holder has given up may still live, and its interrupted work must not count as released.
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
-    const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys };
+    const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys, delayMs };
     this.released = true;
     this.end("NOT_HOLDER", "it was released");
     if (!this.#isSettled) {
@@ -4598,6 +4847,8 @@ class Hold {
   #onEvent(event) {
     if (event.type === "granted") {
       this.#onGranted(event);
+    } else if (event.type === "standby") {
+      logStandby(this);
     } else if (event.type === "renewed") {
       this.#deadline = Math.max(this.#deadline, event.deadline);
       this.#doubt = "";
@@ -4606,19 +4857,23 @@ class Hold {
       this.#doubt = event.cause;
       this.core.refreshSettings();
     } else if (event.type === "failed") {
-      this.#decided.resolve(event);
+      this.failed = event;
       this.end(event.failure.code, event.failure.message);
     }
     if (event.type === "closed" || event.last) this.#closed.resolve(event);
     if (event.isOverdue || event.last) this.#onSettled();
     if (event.last) {
       this.core.holds.delete(this);
+      ownTokens.delete(this.token);
       this.#finished.resolve();
     }
   }
 
   /** @param {any} grant */
-  #onGranted({ session, token, names, term = 0, predecessor, deadline, maxHoldDeadline }) {
+  #onGranted({ session, token, names, term = 0, predecessor, conflictToken, deadline, takeBy, maxHoldDeadline }) {
+    ownTokens.add(token);
+    this.hasConflict = Boolean(conflictToken) && !isOwnToken(conflictToken);
+    this.#takeBy = takeBy;
     this.session = String(session);
     this.token = token;
     this.names = names;
@@ -4643,31 +4898,48 @@ class Hold {
 
 
 /**
- * Returns a granted hold. After an error, the request is withdrawn. A waiter outlasts an outage: if its session expires, it queues
- * again with a new session.
+ * Waits for a grant, and returns the result of begin. After an error, the request is withdrawn. A waiter outlasts an outage and a
+ * blocked event loop: if its session expires, it queues again with a new session.
+ * @template T
  * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ * @param {(hold: Hold) => T} begin Is called as soon as the grant is taken, so that no other code can block in between.
+ * @param {number} [waitMs] Replaces the option.
+ * @returns {Promise<Awaited<T>>}
  */
-async function acquire(core, options, signal) {
-  const waitDeadline = options.waitMs ? now() + options.waitMs : Infinity;
-  for (let { waitMs } = options, hasWaited = false; ; hasWaited = true) {
+async function acquire(core, options, signal, begin, waitMs = options.waitMs) {
+  const waitDeadline = waitMs ? now() + waitMs : Infinity;
+  const throwIfEnded = () => {
     signal.throwIfAborted();
+    for (const outer of options.under) if (outer.isOver() && outer.isLost) throw outer.reason;
+  };
+  for (let hasWaited = false; ; hasWaited = true) {
+    throwIfEnded();
     const hold = new Hold(core, options, waitMs, hasWaited);
-    const unsubscribe = onAbort(signal, () => withdrawAborted(hold, core));
-    const failed = await hold.decided;
+    const unsubscribe = withdrawOnEnd(hold, options.under, signal);
+    await hold.decided;
     await core.thread.yieldIfDue();
-    const isGranted = !hold.isOver();
+    const isGranted = hold.mayBeTaken();
+    for (const outer of options.under) outer.isOver(); // a loss that shows only now withdraws the request too
     unsubscribe();
-    signal.throwIfAborted();
-    if (isGranted) {
-      hold.wasUsed = true;
-      return hold;
+    if (hold.released) throwIfEnded();
+    if (isGranted && hold.hasConflict && options.failsOnConflict) {
+      await hold.close();
+      throw invalid(hold.name, describeConflict(hold));
     }
-    const error = failed ? requestError(hold, failed) : /** @type {Lost} */ (hold.reason);
+    if (isGranted) {
+      hold.take();
+      if (hold.hasConflict) core.warn(`${hold.name}: ${describeConflict(hold)}`, "NAME_CONFLICT");
+      if (hold.kind === "elections") core.log("info", `election ${JSON.stringify(hold.name)}: elected with token ${hold.token}`);
+      return await begin(hold);
+    }
+    // Without the engine's event, the grant has ended before this thread could use it.
+    const { failure, mayRequeue } = hold.failed ?? { failure: hold.ending, mayRequeue: hold.ending?.code === "SESSION_OVER" };
+    const error = requestError(hold, failure);
     const { mayStayHeld, hasSession } = await hold.close();
-    // Without the engine's event, the grant has expired before this thread could use it.
-    const mayRequeue = failed ? failed.mayRequeue : error.code === "SESSION_OVER";
+    throwIfEnded();
     waitMs &&= Math.max(0, waitDeadline - now());
-    if (!mayRequeue || waitMs === 0 || options.under.some((claim) => claim.remainingMs() === 0)) {
+    // A caller that has missed its grant gets another try, however little of its wait is left.
+    if (!mayRequeue || (waitMs === 0 && !hold.token) || options.under.some((outer) => outer.isOver())) {
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
       throw error;
     }
@@ -4675,19 +4947,37 @@ async function acquire(core, options, signal) {
   }
 }
 
-/** Withdraws a request in the background. @param {Hold} hold @param {Core} core */
-async function withdrawAborted(hold, core) {
-  const { mayStayHeld, hasSession } = await hold.close();
-  // A request without a session blocks others for at most the default TTL, so only close reports it.
-  if (mayStayHeld && (hasSession || core.signal.aborted)) warn(hold.describeLeftBehind());
+/**
+ * Withdraws a request when a signal aborts or an enclosing lock is lost, until the returned function is called.
+ * @param {Hold} hold @param {Hold[]} under @param {AbortSignal} signal
+ */
+function withdrawOnEnd(hold, under, signal) {
+  const unsubscribes = under.map((outer) => onAbort(outer.signal, () => outer.isLost && withdraw(hold)));
+  unsubscribes.push(onAbort(signal, () => withdraw(hold)));
+  return () => unsubscribes.forEach((unsubscribe) => unsubscribe());
 }
 
-/** @param {Hold} hold @param {{ failure: Record<string, any>, wasGranted?: boolean }} event */
-function requestError({ name }, { failure, wasGranted }) {
+/** Withdraws a request in the background. @param {Hold} hold */
+async function withdraw(hold) {
+  if (hold.released) return;
+  const { mayStayHeld, hasSession } = await hold.close();
+  // A request without a session blocks others for at most the default TTL, so only close reports it.
+  if (mayStayHeld && (hasSession || hold.core.signal.aborted)) warn(hold.describeLeftBehind());
+}
+
+/** Says that a lock and an election share a name, and do not exclude each other. @param {Hold} hold */
+function describeConflict({ kind, names }) {
+  if (kind === "elections") return "a lock of this name is held, which does not exclude the leader: rename the lock";
+  const which = names.length > 1 ? `with one of the names ${names.join(", ")}` : "of this name";
+  return `an election ${which} has a leader, which the lock does not exclude: rename the lock`;
+}
+
+/** Returns the error for a caller that never had the lock, so it is never Lost. @param {Hold} hold @param {any} failure */
+function requestError({ name, token, failed }, failure) {
   const { code, message } = failure;
   const details = detailsOf(failure);
   if (code === "HELD" || code === "WAIT_TIMED_OUT") return new NotGranted(code, `${name}: ${describeRejection(details)}`, details);
-  return wasGranted && code.startsWith("CLAIM_") ? new Lost(code, `${name}: ${message}`, details) : toError(failure);
+  return token || failed?.wasGranted ? new ConchError(code, `${name}: ${message}`, details) : toError(failure);
 }
 
 // The handle that a caller gets for a lock or a leadership.
@@ -4711,6 +5001,11 @@ class Claim {
     this.term = hold.term;
     /** How the previous holder or leader ended; undefined if none is known. */
     this.predecessor = hold.predecessor;
+  }
+
+  /** @internal @param {Claim} claim */
+  static holdOf(claim) {
+    return claim.#hold;
   }
 
   /** The session that holds the lock, under which operators see this process. */
@@ -4818,9 +5113,11 @@ class Claim {
     }
   };
 
-  /** Releases the lock at the end of a block with await using. */
-  [Symbol.asyncDispose]() {
-    return this.release();
+  /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
+  async [Symbol.asyncDispose]() {
+    if (this.#hold.released || !this.#hold.isOver()) return this.release();
+    await this.#hold.close(true); // the language does not say whether the block has ended with an exception
+    if (!this.#lossReported) this.check();
   }
 
   /** @param {Promise<unknown>} write */
@@ -4841,15 +5138,16 @@ class Claim {
  */
 async function runWhileHeld(hold, work) {
   hold.hasWork = true;
+  let hasReturned = false;
   try {
-    hold.check();
     const result = await work(new Claim(hold));
+    hasReturned = true;
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
-    await hold.close();
+    await hold.close(!hasReturned);
   }
 }
 
@@ -4908,8 +5206,10 @@ class ClaimOptions {
     this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
     /** Without a response, a claim in OpenSession cannot be cancelled. So it must not block others for long, or depose a leader. */
     this.opensWithClaim = ttlMs <= defaultTtlMs && !this.fields.atLeastMs && !this.fields.preempt;
-    /** The locks that the caller holds while it waits. */
-    this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
+    /** The locks that the caller holds while it waits, or has lost. @type {Hold[]} */
+    this.under = (options.under ?? []).map(Claim.holdOf).filter((hold) => !hold.isOver() || hold.isLost);
+    /** A grant beside a leader of the same name is an error. Otherwise, such a conflict is a warning. */
+    this.failsOnConflict = kind === "locks";
   }
 }
 
@@ -5034,7 +5334,8 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is then only a consequence
+      if (hold.isOver() && outcome.status === "rejected") throw hold.reason; // the error of work is only a consequence
+      if (hold.isOver()) return { error: hold.reason, wasLost: true };
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
@@ -5055,23 +5356,31 @@ async function runLead(core, name, rest) {
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
   const retryLog = core.newRetryLog("CAMPAIGNING_AGAIN");
   return core.call(checked.signal, async (signal) => {
+    const { waitMs } = checked;
+    let waitingSince = now(); // the timeout counts across the campaigns that fail
+    const waitLeftMs = () => waitMs && Math.max(0, waitingSince + waitMs - now());
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
       try {
-        const hold = await acquire(core, checked, signal);
-        const electedAt = now();
-        outcome = await runTerm(hold, work, signal);
+        let electedAt = 0;
+        const begin = (/** @type {Hold} */ hold) => {
+          electedAt = now();
+          return runTerm(hold, work, signal);
+        };
+        outcome = await acquire(core, checked, signal, begin, waitLeftMs());
         if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
+        waitingSince = Infinity;
       } catch (error) {
-        if (isPermanent(error)) throw error;
-        outcome = { error, wasLost: error instanceof Lost };
+        if (isPermanent(error) || waitLeftMs() === 0) throw error;
+        outcome = { error, wasLost: false };
       }
       signal.throwIfAborted();
       if ("value" in outcome) return outcome.value;
       const { error, wasLost } = outcome;
       if (wasLost) core.log("info", `election ${JSON.stringify(name)}: ${messageOf(error)}; campaigning again`);
       else retryLog.warn("election", name, error, "campaigning again");
-      await pause(jitter(pauseMs), signal);
+      await pause(Math.min(jitter(pauseMs), waitLeftMs() || Infinity), signal);
+      waitingSince = Math.min(waitingSince, now());
     }
   });
 }
@@ -5083,10 +5392,12 @@ const checkIntervalMs = 1000; // between two looks at the job while a call is qu
 
 /** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
 async function lockJob(core, options, signal) {
-  const lock = await acquire(core, options, signal);
-  lock.hasWork = true;
-  lock.needsRelease = true;
-  return lock;
+  options.failsOnConflict = false; // so that no schedule stops
+  return acquire(core, options, signal, (lock) => {
+    lock.hasWork = true;
+    lock.needsRelease = true;
+    return lock;
+  });
 }
 
 /**
@@ -5303,6 +5614,7 @@ class JobCall {
   #state = ""; // of the last plan that was carried out
   /** @type {{ error: unknown } | undefined} */
   #failure; // of this call's last attempt
+  #hasThrown = false; // the job has ended with an exception under the current lock
 
   /** @param {Core} core @param {string} name @param {Partial<OnceOptions & CronOptions>} options @param {AbortSignal} signal */
   constructor(core, name, options, signal) {
@@ -5325,6 +5637,7 @@ class JobCall {
     let lock = await this.#tryLock();
     for (;;) {
       let plan;
+      this.#hasThrown = false;
       try {
         plan = await this.#planStart(lock);
         if (lock && plan?.action === "RUN") {
@@ -5333,7 +5646,7 @@ class JobCall {
           plan = next;
         }
       } finally {
-        await lock?.close(); // a lost lock is reported as the failure of the attempt
+        await lock?.close(this.#hasThrown); // a lost lock is reported as the failure of the attempt
       }
       plan ??= await this.#plan(undefined, {}, this.#signal);
       if (plan.action !== "WAIT") return this.#skipped(plan);
@@ -5401,6 +5714,7 @@ class JobCall {
     const began = now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
     const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(now() - began) };
+    this.#hasThrown = outcome.status === "rejected";
     const held = lock.remainingMs() > 0;
     if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;
@@ -5484,11 +5798,12 @@ async function runOnce(core, name, options, job) {
 async function take(core, kind, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions(kind, name, options);
-  return core.call(checked.signal, async (signal) => {
-    const hold = await acquire(core, checked, signal);
-    if (!work) return new Claim(hold);
-    return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
-  });
+  return core.call(checked.signal, (signal) =>
+    acquire(core, checked, signal, (hold) => {
+      if (!work) return new Claim(hold);
+      return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
+    }),
+  );
 }
 
 // Watches of keys and leaders. The engine's Subscription delivers the values.

@@ -1,7 +1,7 @@
 // Acquiring a lock or a leadership: waiting for the grant, and withdrawing the request after an error.
 
 import { now } from "./clock.mjs";
-import { Lost, NotGranted, warn } from "./errors.mjs";
+import { ConchError, NotGranted, invalid, warn } from "./errors.mjs";
 import { Hold } from "./hold.mjs";
 import { onAbort } from "./timing.mjs";
 import { describeRejection, detailsOf, toError } from "./wire.mjs";
@@ -10,31 +10,48 @@ import { describeRejection, detailsOf, toError } from "./wire.mjs";
 /** @import { ClaimOptions } from "./options.mjs" */
 
 /**
- * Returns a granted hold. After an error, the request is withdrawn. A waiter outlasts an outage: if its session expires, it queues
- * again with a new session.
+ * Waits for a grant, and returns the result of begin. After an error, the request is withdrawn. A waiter outlasts an outage and a
+ * blocked event loop: if its session expires, it queues again with a new session.
+ * @template T
  * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
+ * @param {(hold: Hold) => T} begin Is called as soon as the grant is taken, so that no other code can block in between.
+ * @param {number} [waitMs] Replaces the option.
+ * @returns {Promise<Awaited<T>>}
  */
-export async function acquire(core, options, signal) {
-  const waitDeadline = options.waitMs ? now() + options.waitMs : Infinity;
-  for (let { waitMs } = options, hasWaited = false; ; hasWaited = true) {
+export async function acquire(core, options, signal, begin, waitMs = options.waitMs) {
+  const waitDeadline = waitMs ? now() + waitMs : Infinity;
+  const throwIfEnded = () => {
     signal.throwIfAborted();
+    for (const outer of options.under) if (outer.isOver() && outer.isLost) throw outer.reason;
+  };
+  for (let hasWaited = false; ; hasWaited = true) {
+    throwIfEnded();
     const hold = new Hold(core, options, waitMs, hasWaited);
-    const unsubscribe = onAbort(signal, () => withdrawAborted(hold, core));
-    const failed = await hold.decided;
+    const unsubscribe = withdrawOnEnd(hold, options.under, signal);
+    await hold.decided;
     await core.thread.yieldIfDue();
-    const isGranted = !hold.isOver();
+    const isGranted = hold.mayBeTaken();
+    for (const outer of options.under) outer.isOver(); // a loss that shows only now withdraws the request too
     unsubscribe();
-    signal.throwIfAborted();
-    if (isGranted) {
-      hold.wasUsed = true;
-      return hold;
+    if (hold.released) throwIfEnded();
+    if (isGranted && hold.hasConflict && options.failsOnConflict) {
+      await hold.close();
+      throw invalid(hold.name, describeConflict(hold));
     }
-    const error = failed ? requestError(hold, failed) : /** @type {Lost} */ (hold.reason);
+    if (isGranted) {
+      hold.take();
+      if (hold.hasConflict) core.warn(`${hold.name}: ${describeConflict(hold)}`, "NAME_CONFLICT");
+      if (hold.kind === "elections") core.log("info", `election ${JSON.stringify(hold.name)}: elected with token ${hold.token}`);
+      return await begin(hold);
+    }
+    // Without the engine's event, the grant has ended before this thread could use it.
+    const { failure, mayRequeue } = hold.failed ?? { failure: hold.ending, mayRequeue: hold.ending?.code === "SESSION_OVER" };
+    const error = requestError(hold, failure);
     const { mayStayHeld, hasSession } = await hold.close();
-    // Without the engine's event, the grant has expired before this thread could use it.
-    const mayRequeue = failed ? failed.mayRequeue : error.code === "SESSION_OVER";
+    throwIfEnded();
     waitMs &&= Math.max(0, waitDeadline - now());
-    if (!mayRequeue || waitMs === 0 || options.under.some((claim) => claim.remainingMs() === 0)) {
+    // A caller that has missed its grant gets another try, however little of its wait is left.
+    if (!mayRequeue || (waitMs === 0 && !hold.token) || options.under.some((outer) => outer.isOver())) {
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
       throw error;
     }
@@ -42,17 +59,35 @@ export async function acquire(core, options, signal) {
   }
 }
 
-/** Withdraws a request in the background. @param {Hold} hold @param {Core} core */
-async function withdrawAborted(hold, core) {
-  const { mayStayHeld, hasSession } = await hold.close();
-  // A request without a session blocks others for at most the default TTL, so only close reports it.
-  if (mayStayHeld && (hasSession || core.signal.aborted)) warn(hold.describeLeftBehind());
+/**
+ * Withdraws a request when a signal aborts or an enclosing lock is lost, until the returned function is called.
+ * @param {Hold} hold @param {Hold[]} under @param {AbortSignal} signal
+ */
+function withdrawOnEnd(hold, under, signal) {
+  const unsubscribes = under.map((outer) => onAbort(outer.signal, () => outer.isLost && withdraw(hold)));
+  unsubscribes.push(onAbort(signal, () => withdraw(hold)));
+  return () => unsubscribes.forEach((unsubscribe) => unsubscribe());
 }
 
-/** @param {Hold} hold @param {{ failure: Record<string, any>, wasGranted?: boolean }} event */
-function requestError({ name }, { failure, wasGranted }) {
+/** Withdraws a request in the background. @param {Hold} hold */
+async function withdraw(hold) {
+  if (hold.released) return;
+  const { mayStayHeld, hasSession } = await hold.close();
+  // A request without a session blocks others for at most the default TTL, so only close reports it.
+  if (mayStayHeld && (hasSession || hold.core.signal.aborted)) warn(hold.describeLeftBehind());
+}
+
+/** Says that a lock and an election share a name, and do not exclude each other. @param {Hold} hold */
+function describeConflict({ kind, names }) {
+  if (kind === "elections") return "a lock of this name is held, which does not exclude the leader: rename the lock";
+  const which = names.length > 1 ? `with one of the names ${names.join(", ")}` : "of this name";
+  return `an election ${which} has a leader, which the lock does not exclude: rename the lock`;
+}
+
+/** Returns the error for a caller that never had the lock, so it is never Lost. @param {Hold} hold @param {any} failure */
+function requestError({ name, token, failed }, failure) {
   const { code, message } = failure;
   const details = detailsOf(failure);
   if (code === "HELD" || code === "WAIT_TIMED_OUT") return new NotGranted(code, `${name}: ${describeRejection(details)}`, details);
-  return wasGranted && code.startsWith("CLAIM_") ? new Lost(code, `${name}: ${message}`, details) : toError(failure);
+  return token || failed?.wasGranted ? new ConchError(code, `${name}: ${message}`, details) : toError(failure);
 }

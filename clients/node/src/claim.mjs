@@ -27,6 +27,11 @@ export class Claim {
     this.predecessor = hold.predecessor;
   }
 
+  /** @internal @param {Claim} claim */
+  static holdOf(claim) {
+    return claim.#hold;
+  }
+
   /** The session that holds the lock, under which operators see this process. */
   get session() {
     return this.#hold.session;
@@ -132,9 +137,11 @@ export class Claim {
     }
   };
 
-  /** Releases the lock at the end of a block with await using. */
-  [Symbol.asyncDispose]() {
-    return this.release();
+  /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
+  async [Symbol.asyncDispose]() {
+    if (this.#hold.released || !this.#hold.isOver()) return this.release();
+    await this.#hold.close(true); // the language does not say whether the block has ended with an exception
+    if (!this.#lossReported) this.check();
   }
 
   /** @param {Promise<unknown>} write */
@@ -155,14 +162,15 @@ export class Claim {
  */
 export async function runWhileHeld(hold, work) {
   hold.hasWork = true;
+  let hasReturned = false;
   try {
-    hold.check();
     const result = await work(new Claim(hold));
+    hasReturned = true;
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
-    await hold.close();
+    await hold.close(!hasReturned);
   }
 }

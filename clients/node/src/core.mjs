@@ -57,6 +57,11 @@ export class Core {
     else warn(message, code);
   }
 
+  /** Reports whether messages of the level info go anywhere. */
+  get logsInformation() {
+    return Boolean(this.#config.logger) || debug.enabled;
+  }
+
   /** @param {"info" | "warn"} level @param {string} message */
   log(level, message) {
     debug("%s", message);

@@ -3,11 +3,18 @@
 import { AsyncResource } from "node:async_hooks";
 import { now } from "./clock.mjs";
 import { Lost, hasCode } from "./errors.mjs";
+import { logStandby } from "./standby-log.mjs";
 import { lossyValue } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
 /** @import { ClaimOptions } from "./options.mjs" */
 /** @import { Predecessor } from "./types.mjs" */
+
+/** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
+const ownTokens = new Set();
+
+/** Reports whether this process holds a token, or runs under a conch command that holds it. @param {number} token */
+const isOwnToken = (token) => ownTokens.has(token) || process.env.CONCH_TOKEN === String(token);
 
 /** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
 function deferred() {
@@ -38,7 +45,13 @@ export class Hold {
   term = 0;
   /** @type {Predecessor | undefined} */
   predecessor;
+  /** Another process leads an election with the lock's name, or holds a lock with the election's name. */
+  hasConflict = false;
 
+  /** The engine's event, if the request has failed or the lock was lost. @type {Record<string, any> | undefined} */
+  failed;
+  /** The hold has ended against the will of its holder. */
+  isLost = false;
   /** The caller has got the lock, so its end is a release, and not a withdrawal. */
   wasUsed = false;
   /** Closing the session is not enough, because it would not count as a release. */
@@ -52,12 +65,15 @@ export class Hold {
   released = false;
 
   #id;
+  #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
+  #takeBy = -Infinity; // after which too little of the session remains to begin work
+  #endedAt = 0;
   #doubt = ""; // why the engine gets no keep-alive acknowledged
   #resignReason = "";
-  /** @type {{ code: string, why: string } | undefined} */
+  /** @type {{ code: string, message: string } | undefined} */
   #ending;
   /** @type {Lost | undefined} */
   #reason; // this and the controller are made on demand, because most holds need neither
@@ -81,13 +97,14 @@ export class Hold {
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
+    this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
     this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
 
-  /** Resolves with the engine's event if the request has failed, and with undefined if it was granted or ended. */
+  /** Resolves when the request was granted, or has ended. */
   get decided() {
     return this.#decided.promise;
   }
@@ -102,9 +119,14 @@ export class Hold {
     return this.#finished.promise;
   }
 
+  /** Why the hold has ended, if it has. */
+  get ending() {
+    return this.#ending;
+  }
+
   /** The error Lost, once the hold has ended. */
   get reason() {
-    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.why}`);
+    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
     return this.#reason;
   }
 
@@ -127,6 +149,18 @@ export class Hold {
       else this.end("CLAIM_EXPIRED", "its maximum hold time (atMostMs) is over");
     }
     return this.#ending !== undefined;
+  }
+
+  /** Reports whether the request was granted, and recently enough. The engine does not renew a grant before it is taken. */
+  mayBeTaken() {
+    if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
+    return this.#ending === undefined;
+  }
+
+  /** Takes the grant for the caller. */
+  take() {
+    this.wasUsed = true;
+    this.core.thread.reportTaken(this.#id);
   }
 
   remainingMs() {
@@ -155,13 +189,14 @@ export class Hold {
   end(code, why) {
     if (this.#ending) return;
     const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
-    this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", why: "the leadership was transferred" } : { code, why };
+    this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", message: "the leadership was transferred" } : { code, message: why };
+    this.#endedAt = now();
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
-    const isLoss = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
+    this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
     this.#context.runInAsyncScope(() => {
       this.#controller?.abort(this.reason);
-      if (isLoss) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
+      if (this.isLost) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
     });
   }
 
@@ -198,16 +233,19 @@ export class Hold {
   /**
    * Releases the lock, or withdraws a request that the caller has not used. For a lost lock, that confirms that the work has stopped.
    * If no node responds in time, the close goes on in the background. It never throws.
+   * @param {boolean} [mayStillWork] The work has not returned normally, so a child process or a query may go on. After a loss, such
+   *   work gets its lock delay: the confirmation then follows in the background.
    * @returns {Promise<{ mayStayHeld?: boolean, hasSession?: boolean }>} Says whether a withdrawal is unconfirmed.
    */
-  close() {
+  close(mayStillWork = false) {
     if (this.released) return this.#closed.promise;
     const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
     const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
+    const delayMs = mayStillWork && this.isLost ? Math.max(0, this.#endedAt + this.#lockDelayMs - now()) : 0;
     const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
     // A session that the holder has given up may still live, and its interrupted work must not count as released.
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
-    const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys };
+    const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys, delayMs };
     this.released = true;
     this.end("NOT_HOLDER", "it was released");
     if (!this.#isSettled) {
@@ -230,6 +268,8 @@ export class Hold {
   #onEvent(event) {
     if (event.type === "granted") {
       this.#onGranted(event);
+    } else if (event.type === "standby") {
+      logStandby(this);
     } else if (event.type === "renewed") {
       this.#deadline = Math.max(this.#deadline, event.deadline);
       this.#doubt = "";
@@ -238,19 +278,23 @@ export class Hold {
       this.#doubt = event.cause;
       this.core.refreshSettings();
     } else if (event.type === "failed") {
-      this.#decided.resolve(event);
+      this.failed = event;
       this.end(event.failure.code, event.failure.message);
     }
     if (event.type === "closed" || event.last) this.#closed.resolve(event);
     if (event.isOverdue || event.last) this.#onSettled();
     if (event.last) {
       this.core.holds.delete(this);
+      ownTokens.delete(this.token);
       this.#finished.resolve();
     }
   }
 
   /** @param {any} grant */
-  #onGranted({ session, token, names, term = 0, predecessor, deadline, maxHoldDeadline }) {
+  #onGranted({ session, token, names, term = 0, predecessor, conflictToken, deadline, takeBy, maxHoldDeadline }) {
+    ownTokens.add(token);
+    this.hasConflict = Boolean(conflictToken) && !isOwnToken(conflictToken);
+    this.#takeBy = takeBy;
     this.session = String(session);
     this.token = token;
     this.names = names;

@@ -11,10 +11,12 @@ const checkIntervalMs = 1000; // between two looks at the job while a call is qu
 
 /** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
 export async function lockJob(core, options, signal) {
-  const lock = await acquire(core, options, signal);
-  lock.hasWork = true;
-  lock.needsRelease = true;
-  return lock;
+  options.failsOnConflict = false; // so that no schedule stops
+  return acquire(core, options, signal, (lock) => {
+    lock.hasWork = true;
+    lock.needsRelease = true;
+    return lock;
+  });
 }
 
 /**

@@ -34,7 +34,8 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is then only a consequence
+      if (hold.isOver() && outcome.status === "rejected") throw hold.reason; // the error of work is only a consequence
+      if (hold.isOver()) return { error: hold.reason, wasLost: true };
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
@@ -55,23 +56,31 @@ export async function runLead(core, name, rest) {
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
   const retryLog = core.newRetryLog("CAMPAIGNING_AGAIN");
   return core.call(checked.signal, async (signal) => {
+    const { waitMs } = checked;
+    let waitingSince = now(); // the timeout counts across the campaigns that fail
+    const waitLeftMs = () => waitMs && Math.max(0, waitingSince + waitMs - now());
     for (let pauseMs = minCampaignPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxCampaignPauseMs)) {
       let outcome;
       try {
-        const hold = await acquire(core, checked, signal);
-        const electedAt = now();
-        outcome = await runTerm(hold, work, signal);
+        let electedAt = 0;
+        const begin = (/** @type {Hold} */ hold) => {
+          electedAt = now();
+          return runTerm(hold, work, signal);
+        };
+        outcome = await acquire(core, checked, signal, begin, waitLeftMs());
         if (now() - electedAt >= longTermMs) pauseMs = minCampaignPauseMs;
+        waitingSince = Infinity;
       } catch (error) {
-        if (isPermanent(error)) throw error;
-        outcome = { error, wasLost: error instanceof Lost };
+        if (isPermanent(error) || waitLeftMs() === 0) throw error;
+        outcome = { error, wasLost: false };
       }
       signal.throwIfAborted();
       if ("value" in outcome) return outcome.value;
       const { error, wasLost } = outcome;
       if (wasLost) core.log("info", `election ${JSON.stringify(name)}: ${messageOf(error)}; campaigning again`);
       else retryLog.warn("election", name, error, "campaigning again");
-      await pause(jitter(pauseMs), signal);
+      await pause(Math.min(jitter(pauseMs), waitLeftMs() || Infinity), signal);
+      waitingSince = Math.min(waitingSince, now());
     }
   });
 }

@@ -5,6 +5,7 @@ import { Claim } from "./claim.mjs";
 import { ConchError, invalid } from "./errors.mjs";
 import { checkLabels } from "./labels.mjs";
 
+/** @import { Hold } from "./hold.mjs" */
 /** @import { ElectOptions, LockOptions } from "./types.mjs" */
 
 const defaultTtlMs = 10_000;
@@ -59,8 +60,10 @@ export class ClaimOptions {
     this.sessionTtlMs = extendsSession ? Math.min(ttlMs + defaultLockDelayMs, maxTtlMs) : ttlMs;
     /** Without a response, a claim in OpenSession cannot be cancelled. So it must not block others for long, or depose a leader. */
     this.opensWithClaim = ttlMs <= defaultTtlMs && !this.fields.atLeastMs && !this.fields.preempt;
-    /** The locks that the caller holds while it waits. */
-    this.under = (options.under ?? []).filter((claim) => claim.remainingMs() > 0);
+    /** The locks that the caller holds while it waits, or has lost. @type {Hold[]} */
+    this.under = (options.under ?? []).map(Claim.holdOf).filter((hold) => !hold.isOver() || hold.isLost);
+    /** A grant beside a leader of the same name is an error. Otherwise, such a conflict is a warning. */
+    this.failsOnConflict = kind === "locks";
   }
 }
 

@@ -17,9 +17,10 @@ import { reportingOutcome } from "./term-reason.mjs";
 export async function take(core, kind, name, rest) {
   const { options, work } = splitArguments(name, rest);
   const checked = new ClaimOptions(kind, name, options);
-  return core.call(checked.signal, async (signal) => {
-    const hold = await acquire(core, checked, signal);
-    if (!work) return new Claim(hold);
-    return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
-  });
+  return core.call(checked.signal, (signal) =>
+    acquire(core, checked, signal, (hold) => {
+      if (!work) return new Claim(hold);
+      return runWhileHeld(hold, kind === "locks" ? work : (leader) => reportingOutcome(hold, () => work(leader), signal));
+    }),
+  );
 }

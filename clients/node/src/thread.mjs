@@ -21,6 +21,8 @@ const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 const maxTurnMs = 20; // for which callers may go from one response to the next without a turn of the event loop
 const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
 
+const exitTimeoutMs = 1_000; // for which an exiting process waits for its withdrawals and releases
+
 const workerPauseCause = "this process was paused";
 
 /** The modules that the engine may require. @type {Record<string, unknown>} */
@@ -35,6 +37,7 @@ const workerProgram = () => `
     ((exports) => { ${engineText} })(engine);
     const host = new engine.Host((events) => port.postMessage(events), callers);
     port.on("message", (batch) => host.receive(batch));
+    host.watchEventLoop();
     port.postMessage([{ id: 0, type: "ready" }]);
   });`;
 
@@ -46,7 +49,7 @@ export class EngineThread {
   #worker;
   /** @type {import("node:worker_threads").MessagePort | undefined} */
   #port;
-  /** @type {((batch: object) => void) | undefined} */
+  /** @type {((batch: object | number) => void) | undefined} */
   #send; // undefined until the engine is ready
   /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
   #handle; // keeps the process alive; undefined while no engine runs
@@ -103,6 +106,11 @@ export class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
+  /** Says at once that the caller has taken a grant, because its function may block before a batch is sent. @param {number} id */
+  reportTaken(id) {
+    this.#send?.(id);
+  }
+
   /** Handles the events that have arrived, although the event loop is busy. */
   drain() {
     for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);
@@ -148,6 +156,15 @@ export class EngineThread {
     if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
   }
 
+  /** Lets the worker withdraw the requests that no code was granted, and complete the releases. A held lock is left to expire. */
+  #onExit = () => {
+    if (!this.#send || !this.#listeners.size) return;
+    const done = new Int32Array(new SharedArrayBuffer(4));
+    this.#commands.push({ op: "exit", done });
+    this.#flush();
+    Atomics.wait(done, 0, 0, exitTimeoutMs);
+  };
+
   #launch() {
     this.#launches++;
     if (!this.#prefersWorker) return this.#launchHere();
@@ -172,6 +189,7 @@ export class EngineThread {
     this.#handle = worker;
     this.#port = port1;
     if (!this.#retained) worker.unref();
+    process.on("exit", this.#onExit);
   }
 
   /** @param {string} cause */
@@ -195,6 +213,7 @@ export class EngineThread {
   }
 
   #dropEngine() {
+    process.off("exit", this.#onExit);
     if (this.#worker) this.#worker.terminate();
     else timers.clearInterval(/** @type {NodeJS.Timeout} */ (this.#handle));
     this.#port?.close();
@@ -231,6 +250,8 @@ export class EngineThread {
     if (type === "ready") {
       this.#send = (batch) => this.#port?.postMessage(batch);
       this.#flush();
+    } else if (type === "ping") {
+      nextTurn().then(() => this.post({ op: "pong" })); // drain also delivers events while the event loop is blocked
     } else if (!this.#listeners.size) {
       this.#stop("it was idle");
     }

@@ -22,7 +22,8 @@
  * @property {string[]} [or] Accepts one of these locks instead. The claim's name says which lock was granted.
  * @property {string[]} [and] Acquires these locks too, atomically and with one token.
  * @property {Claim[]} [under] The locks that the caller keeps while it waits. A wait that could never end because of them throws a
- *   ConchError with the code DEADLOCK, and the request passes the waiters that they block.
+ *   ConchError with the code DEADLOCK, and the request passes the waiters that they block. If one of them is lost, the call throws its
+ *   error Lost.
  * @property {number} [capacity] Makes the lock a semaphore with this many permits in total.
  * @property {number} [permits] How many of the semaphore's permits to acquire; 1 by default.
  */
@@ -137,7 +138,7 @@
  * @property {TLS} [tls] Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks, node changes and retried errors.
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs elections, losses, failovers and retries.
  */
 
 export {};

@@ -1,8 +1,9 @@
-// The standby connection, and the settings for TLS.
+// The choice of a node, the standby connection, and the settings for TLS.
 
 import { skip } from "./virtual-clock.mjs";
 import assert from "node:assert";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../conch.mjs";
 import { startFakeNode } from "./fake-node.mjs";
 import { times, until } from "./helpers.mjs";
@@ -39,4 +40,16 @@ test("a holder announces its standby, uses it when its connection breaks, and cl
   await lock.release();
   await passUntil(() => nodes.flatMap((node) => node.streams).filter(({ socket }) => !socket.destroyed).length === 1);
   await client.close();
+});
+
+test("a client leaves a node whose probe is overloaded, and stays at a node that rejects the probe for good", async (t) => {
+  for (const [code, wanted] of [["OVERLOADED", "second"], ["PERMISSION_DENIED", "first"]]) {
+    const first = await startFakeNode(t, { whoAmI: () => ({ code, message: "rejected" }) });
+    first.handlers.range = () => sleep(code === "OVERLOADED" ? 600_000 : 100, { kvs: [{ value: "first" }] }, { ref: false });
+    const second = await startFakeNode(t, { range: () => ({ kvs: [{ value: "second" }] }) });
+    if (wanted === "first") second.handlers.whoAmI = () => {};
+    const client = new Client([first.endpoint, second.endpoint]);
+    assert.equal(await client.get("key"), wanted);
+    await client.close();
+  }
 });

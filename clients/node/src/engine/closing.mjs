@@ -26,6 +26,8 @@ export class Closing extends Task {
   #isCancelled;
   #hasToldCaller = false;
   #isOverdue = false;
+  #isDelayed; // nothing may be sent yet, because any request would confirm that the work has stopped
+  #giveUpAt = Infinity;
 
   /**
    * @param {Session} session
@@ -38,11 +40,13 @@ export class Closing extends Task {
    * @param {boolean} [how.isSessionOver] The holder has lost its session, or has given the session up.
    * @param {boolean} [how.isTransferred]
    * @param {boolean} [how.hasTemporaryKeys] The caller waits until they are deleted.
+   * @param {number} [how.delayMs] For which the work may go on after a loss. The caller does not wait for that.
    */
   constructor(session, how) {
     super(session.engine, { op: "close", id: session.id, client: session.client });
     this.#session = session;
     this.#how = how;
+    this.#isDelayed = Boolean(how.delayMs);
     this.#sessionID = session.sessionID;
     this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
@@ -61,8 +65,17 @@ export class Closing extends Task {
     if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
   }
 
-  /** @param {Link} link @returns {Request} */
+  get delaysExit() {
+    return !this.#isOverdue;
+  }
+
+  get #delayEndsAt() {
+    return this.beganAt + (this.#how.delayMs ?? 0);
+  }
+
+  /** @param {Link} link @returns {Request | undefined} */
   nextRequest(link) {
+    if (this.#isDelayed) return undefined;
     const session = this.#sessionID;
     if (!session) return ["openSession", this.#session.opening];
     const isKnown = link === this.#knownLink || this.#session.isKnownTo(link);
@@ -98,16 +111,27 @@ export class Closing extends Task {
     this.#end();
   }
 
+  /** Gives up, but a delayed confirmation still gets its attempt. */
+  onClientClosed() {
+    if (!this.#isDelayed) return this.#end();
+    this.#giveUpAt = this.#delayEndsAt + silenceTimeoutMs;
+  }
+
   /** A caller waits while the session lives, and while any node decides requests. @param {number} time */
   expire(time) {
-    if (this.#isOverdue) return Infinity;
+    if (this.#isDelayed && time >= this.#delayEndsAt) {
+      this.#isDelayed = false;
+      this.engine.dispatcher.advance(this);
+    }
+    if (time >= this.#giveUpAt) this.#end();
+    if (this.#isOverdue) return this.#isDelayed ? this.#delayEndsAt : this.#giveUpAt;
     const sessionEnd = Math.max(this.#session.deadline, this.beganAt + minWaitMs);
     const overdueAt = Math.min(sessionEnd, Math.max(this.beganAt, this.engine.dispatcher.decidedAt) + silenceTimeoutMs);
-    if (time < overdueAt && !this.#how.isOutage) return overdueAt;
+    if (time < overdueAt && !this.#how.isOutage && !this.#isDelayed) return overdueAt;
     this.#isOverdue = true;
     this.emit("closed", { ...this.#outcome(), isOverdue: true });
     if (!this.#sessionID && this.engine.withdrawals.add(this).size > maxWithdrawals) this.#end();
-    return Infinity;
+    return this.#isDelayed ? this.#delayEndsAt : Infinity;
   }
 
   #continueInBackground() {

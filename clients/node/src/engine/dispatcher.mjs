@@ -1,10 +1,11 @@
 // Sends the requests of tasks on the current link, and gives each response to its task.
 
 import { now, retryPauseMs } from "../clock.mjs";
-import { messageOf, retryableCodes } from "../errors.mjs";
+import { messageOf } from "../errors.mjs";
 import { encode } from "./codec.mjs";
 import { maxPacketBytes } from "./drpc.mjs";
 import { authenticateID, largeRequestBytes } from "./link.mjs";
+import { isTransient, retryAfterMs } from "./task.mjs";
 
 /** @import { Engine } from "./engine.mjs" */
 /** @import { Link } from "./link.mjs" */
@@ -16,7 +17,6 @@ const maxInFlight = 1024;
 const maxBytesInFlight = 256 << 10;
 
 const maxRequestBytes = maxPacketBytes - 16; // a larger request would end the stream, and so would each retry
-const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
 const minSweepGapMs = 10; // between two looks at the timeouts of all tasks
 
 /** The tasks of one engine. */
@@ -79,7 +79,7 @@ export class Dispatcher {
   retry(task, failure) {
     task.lastError = failure;
     task.failures++;
-    const until = now() + Math.min(failure.retryAfterMs ?? 0, maxRetryAfterMs) + retryPauseMs(task.failures);
+    const until = now() + retryAfterMs(failure) + retryPauseMs(task.failures);
     this.#paused.set(task, until);
     this.expireAt(until);
   }
@@ -154,7 +154,7 @@ export class Dispatcher {
     this.#forgetRequest(task);
     this.advance(task);
     if (error?.definite) task.discountRequest();
-    if (error && isRetryable(task, error)) {
+    if (error && isTransient(error) && (task.isRepeatable || error.definite)) {
       this.retry(task, error);
       if (error.code !== "OVERLOADED") link.probe();
     } else if (error?.code === "UNAUTHENTICATED") {
@@ -200,10 +200,4 @@ export class Dispatcher {
     this.#watches.delete(task.requestID);
     task.requestID = 0;
   }
-}
-
-/** @param {Task} task @param {Failure} failure */
-function isRetryable(task, { code, definite, retryAfterMs }) {
-  const isStarting = code === "NOT_ENABLED" && retryAfterMs > 0;
-  return (retryableCodes.includes(code) || isStarting) && (task.isRepeatable || definite);
 }

@@ -1,11 +1,14 @@
 // The entry of the engine. The generator embeds it as text, which runs in a worker thread, so that a blocked event loop loses no lock.
 
+import { writeSync } from "node:fs";
+import { setInterval } from "node:timers";
 import { now, suspensionErrorMs } from "../clock.mjs";
 import { Closing } from "./closing.mjs";
 import { Engine } from "./engine.mjs";
 import { Session, holdIsOver } from "./session.mjs";
 import { Subscription } from "./subscription.mjs";
 import { Call } from "./task.mjs";
+import { Watchdog, watchdogIntervalMs } from "./watchdog.mjs";
 
 /** @import { Task } from "./task.mjs" */
 /** @import { Command, Event } from "./types.mjs" */
@@ -15,6 +18,15 @@ const taskTypes = { call: Call, hold: Session, watch: Subscription };
 
 /** Restores the buffers in the settings for TLS. @param {string} _key @param {any} value */
 const reviveBuffer = (_key, value) => (value?.type === "Buffer" ? Buffer.from(value.data) : value);
+
+/** Prints a warning without the callers' thread, which a worker's console and the logger need. @param {string} message */
+function writeWarning(message) {
+  try {
+    writeSync(2, `(node:${process.pid}) ConchWarning: ${message}\n`);
+  } catch {
+    // A closed or full standard error must not end the renewals.
+  }
+}
 
 /** Receives the commands of all clients of a thread, and sends them events. Both travel in batches. */
 export class Host {
@@ -28,6 +40,9 @@ export class Host {
   #events = [];
   #settings = ""; // of the last command that had any; they apply to the following commands
   #clockOffsetMs = -Infinity; // how far the callers' clock is ahead at least
+  #watchdog = new Watchdog(() => this.#post([{ id: 0, type: "ping" }]), writeWarning);
+  /** @type {Int32Array | undefined} */
+  #exitDone; // on which the callers' thread waits while the process exits
 
   /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
   constructor(post, { labels, pauseCause }) {
@@ -36,8 +51,20 @@ export class Host {
     this.pauseCause = pauseCause;
   }
 
-  /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
-  receive({ sentAt, commands }) {
+  /** Starts the watchdog, which is of use only in a worker. */
+  watchEventLoop() {
+    const findHeld = () => this.#sessions().find((session) => session.isInUse)?.name;
+    setInterval(() => this.#watchdog.tick(findHeld()), watchdogIntervalMs).unref();
+  }
+
+  /** @param {{ sentAt: number, commands: Command[] } | number} batch sentAt is on the callers' clock. A number names a taken grant. */
+  receive(batch) {
+    if (typeof batch === "number") {
+      const task = this.tasks.get(batch);
+      if (task instanceof Session) task.onTaken();
+      return;
+    }
+    const { sentAt, commands } = batch;
     this.#clockOffsetMs = Math.max(this.#clockOffsetMs, sentAt - now() + suspensionErrorMs());
     for (const command of commands) this.#execute(command);
   }
@@ -54,12 +81,26 @@ export class Host {
 
   flush() {
     if (this.#events.length) this.#post(this.#events.splice(0));
+    if (!this.#exitDone || [...this.tasks.values()].some((task) => task.delaysExit)) return;
+    Atomics.store(this.#exitDone, 0, 1);
+    Atomics.notify(this.#exitDone, 0);
   }
 
   /** Forgets an idle engine. After the last one, the callers may end the thread. @param {Engine} engine */
   retire(engine) {
     for (const [settings, other] of this.#engines) if (other === engine) this.#engines.delete(settings);
     if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
+  }
+
+  #sessions() {
+    return [...this.tasks.values()].filter((task) => task instanceof Session);
+  }
+
+  /** Withdraws the requests that the callers have not taken, because their process exits. @param {Command} command */
+  #exit({ done }) {
+    this.#exitDone = done;
+    for (const session of this.#sessions()) if (!session.isTaken) session.engine.run(() => session.close({}));
+    this.flush();
   }
 
   /** Returns the engine for the current settings. @param {Command} command It has the options for TLS that JSON cannot carry. */
@@ -82,6 +123,8 @@ export class Host {
       return engine.run(() => engine.add(new taskTypes[op](engine, command)));
     }
     if (op === "reconfigure") return this.#reconfigure(command);
+    if (op === "pong") return this.#watchdog.onPong();
+    if (op === "exit") return this.#exit(command);
     if (op === "disconnect") return this.#disconnect(command);
     const task = this.tasks.get(command.hold ?? id); // it may have ended while the command was on its way
     if (op === "cancel") {
@@ -118,7 +161,7 @@ export class Host {
     engine.run(() => {
       engine.retireAfter(lingerMs);
       for (const task of engine.dispatcher.tasks) {
-        if (task.client === client && task instanceof Closing) task.fail();
+        if (task.client === client && task instanceof Closing) task.onClientClosed();
         else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
       }
       if (!engine.dispatcher.tasks.size) engine.router.disconnect();

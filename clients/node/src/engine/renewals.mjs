@@ -122,7 +122,8 @@ export class Renewals {
     const link = this.#engine.router.current;
     if (!link) return;
     const number = Math.max(1, Math.floor(time));
-    const entries = sessions.filter((session) => session.isKnownTo(link)).map(({ sessionID }) => ({ session: sessionID, number }));
+    const renewed = sessions.filter((session) => session.isKnownTo(link) && session.mayBeRenewed());
+    const entries = renewed.map(({ sessionID }) => ({ session: sessionID, number }));
     if (!entries.length) return;
     for (let i = 0; i < entries.length; i += maxKeepAlives) link.send({ keepAlive: { sessions: entries.slice(i, i + maxKeepAlives) } });
     link.probe();

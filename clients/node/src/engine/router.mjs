@@ -9,7 +9,7 @@ import { isUnverified, lacksTls, wrongClusterKey } from "../credentials.mjs";
 import { Addresses, failureMemoryMs } from "./addresses.mjs";
 import { Authentication } from "./authentication.mjs";
 import { Link, authenticateID, helloID, probeID } from "./link.mjs";
-import { silenceTimeoutMs } from "./task.mjs";
+import { isTransient, retryAfterMs, silenceTimeoutMs } from "./task.mjs";
 
 /** @import { Address } from "./addresses.mjs" */
 /** @import { Engine } from "./engine.mjs" */
@@ -48,7 +48,7 @@ export class Router {
   /** @type {Link[]} */
   #links = [];
   #isSearching = false;
-  #searchDials = 0;
+  #dialsOneByOne = false; // a node is overloaded or an attempt has timed out, so a balancer gets one attempt at a time
   #dialAt = -Infinity;
   #standbyAt = Infinity;
   #standbyDelayMs = 0;
@@ -143,10 +143,8 @@ export class Router {
     const time = now();
     this.heardAt = time;
     const isSpare = link !== this.current && !this.#isSearching;
-    // WhoAmI rejects an unknown token even while authentication is disabled. If the token matters, the node ends the stream.
-    const isAnswer = !error || error.code === "UNAUTHENTICATED";
-    const failsProbe = id === probeID && !isAnswer && (isSpare || rejections.includes(error.code));
-    if (error && (id === helloID || error.code === "CELL_ELSEWHERE" || failsProbe)) {
+    if (error?.code === "OVERLOADED" && (id === helloID || id === probeID) && !isSpare) this.#dialsOneByOne = true;
+    if (error && (id === helloID || error.code === "CELL_ELSEWHERE")) {
       this.onFailure(link, error);
     } else if (id === helloID) {
       link.hello = hello;
@@ -156,12 +154,13 @@ export class Router {
       this.#warnOfExpiry(link, time);
     } else if (id !== probeID) {
       if (link === this.current) this.#engine.dispatcher.onResponse(link, response, time);
-    } else if (isAnswer || error.code === "OVERLOADED") {
-      this.#onAnswer(link, time);
+    } else if (!error || !isTransient(error)) {
+      this.#onAnswer(link, time); // each request gets its own error, and if the token matters, the node ends the stream
     } else {
+      link.probeAgainAt = time + minStepMs + retryAfterMs(error); // another probe costs the node far less than another handshake
+      if (isSpare) return;
       this.nodeError = error;
       this.#lastProblem = `${error.message} (${error.code})`;
-      link.probeAgainAt = time + minStepMs; // another probe costs the node far less than another handshake
     }
   }
 
@@ -215,7 +214,10 @@ export class Router {
       else this.#drop(link);
     }
     const silentAt = Math.max(link.probedAt ?? Infinity, link.transferringUntil) + silenceTimeoutMs * (isCurrent ? 2 : 1);
-    if (time >= silentAt) this.onFailure(link, { code: "NETWORK", message: "no response" });
+    if (time >= silentAt) {
+      this.#dialsOneByOne ||= this.#isSearching && link.answeredAt === undefined;
+      this.onFailure(link, { code: "NETWORK", message: "no response" });
+    }
     return Math.min(link.authenticateAt, link.probeAgainAt, silentAt);
   }
 
@@ -234,7 +236,8 @@ export class Router {
   /** Returns when the probe in flight starts a search. @param {Link} link @param {number} time */
   #overdueAt(link, time) {
     const stepMs = this.#stepMs();
-    let timeoutMs = Math.min(Math.max(2 * minStepMs, stepMs, 2 * link.latencyMs), maxProbeTimeoutMs);
+    const usualMs = this.#engine.renewals.hasSessions ? Math.max(2 * minStepMs, stepMs) : maxStepMs;
+    let timeoutMs = Math.min(Math.max(usualMs, 2 * link.latencyMs), maxProbeTimeoutMs);
     if (link.answeredAt === undefined) timeoutMs = this.#addresses.mayBeBalanced ? maxStepMs : minStepMs;
     const overdueAt = (link.probedAt ?? time) + timeoutMs;
     if (link.transferringUntil <= overdueAt) return overdueAt;
@@ -247,7 +250,6 @@ export class Router {
     const standbys = this.#links.filter((link) => link !== this.current && link.answeredAt !== undefined);
     for (const link of standbys) link.probe();
     this.#isSearching = true;
-    this.#searchDials = 0;
     if (standbys.length) this.#dialAt = time + 2 * this.#dialPauseMs(time); // the standby may have to wait for an election
     if (this.outageBeganAt !== Infinity) return;
     this.outageBeganAt = this.current?.probedAt ?? time;
@@ -258,7 +260,8 @@ export class Router {
   #dialNext(time) {
     const all = this.#addresses.list(time);
     const isBalancer = all.length === 1 && this.#addresses.mayBeBalanced;
-    const mayShare = isBalancer && this.#links.length < maxBalancerLinks;
+    const isAttempting = this.#links.some((link) => link.answeredAt === undefined);
+    const mayShare = isBalancer && this.#links.length < maxBalancerLinks && !(this.#dialsOneByOne && isAttempting);
     const unused = all.filter((address) => mayShare || !this.#links.some((link) => link.address === address));
     const address = leastRecentlyFailed(unused.filter(({ retryAt }) => time >= retryAt), time);
     if (!address) {
@@ -266,8 +269,7 @@ export class Router {
       return;
     }
     const isFirst = !this.#links.length && !this.#engine.renewals.hasSessions && !this.rejection && all.every(({ failures }) => !failures);
-    const balancerMs = ++this.#searchDials < maxBalancerLinks ? balancerStepMs : silenceTimeoutMs / 2;
-    this.#dialAt = time + (isBalancer ? balancerMs : this.#dialPauseMs(time));
+    this.#dialAt = time + (isBalancer ? balancerStepMs : this.#dialPauseMs(time));
     const link = this.#dial(address, false);
     if (!link || !isFirst) return;
     // Requests travel behind Hello, which saves a round trip. They may do so on only one connection.
@@ -335,6 +337,7 @@ export class Router {
     if (this.outageBeganAt !== Infinity) dispatcher.expireAt(time);
     this.#addresses.noteSuccess(link.address);
     this.#hasTlsMismatch = false;
+    this.#dialsOneByOne = false;
     this.#lastNode = node;
     this.#lastProblem = "";
     this.#isSearching = false;

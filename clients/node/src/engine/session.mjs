@@ -15,10 +15,12 @@ const safeFraction = 0.9; // the part of the TTL in which the holder may rely on
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 const renewalDelayMs = 20; // by which an early keep-alive waits for other sessions that need one
+const outageWarningIntervalMs = 30_000;
 
 /**
  * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
- * and its place through an outage. Once the session has ended for its caller, it gets no keep-alive.
+ * and its place through an outage. The session gets no keep-alive between the grant and the caller's taking it, so that a program that
+ * hangs loses the grant, and none after it has ended for its caller.
  */
 export class Session extends Task {
   /** The cluster's ID of the session; 0 until it is known. */
@@ -38,6 +40,8 @@ export class Session extends Task {
   /** The names of the granted locks. @type {string[]} */
   names = [];
   token = 0;
+  /** The caller's code has got the grant. */
+  isTaken = false;
 
   #command;
   #waitDeadline;
@@ -56,7 +60,10 @@ export class Session extends Task {
   #grant;
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #neededMs; // how much of the session must remain for the grant to be handed over
-  #isHeld = false; // the caller has got the grant
+  #isHeld = false; // the grant was sent to the caller
+  #hasMissedRenewal = false;
+  #outageWarningAt = -Infinity; // before which a candidate does not warn again
+  #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
   #endedAt = Infinity;
   #stalledMs = 0; // the engine's total at the last renewal
   /** @type {{ id: number, operation: string, body: Message, isSent?: boolean, outcome?: Message }[]} */
@@ -85,6 +92,27 @@ export class Session extends Task {
 
   get #hasEnded() {
     return this.#endedAt !== Infinity;
+  }
+
+  /** Reports whether the caller's work holds the lock. */
+  get isInUse() {
+    return this.isTaken && !this.#hasEnded;
+  }
+
+  /** A release waits for a write. */
+  get delaysExit() {
+    return this.#close !== undefined && !this.#close.delayMs;
+  }
+
+  /** Reports whether a keep-alive that is due may be sent. Otherwise, it follows when the grant is taken. */
+  mayBeRenewed() {
+    this.#hasMissedRenewal = this.#isHeld && !this.isTaken;
+    return !this.#hasMissedRenewal;
+  }
+
+  onTaken() {
+    this.isTaken = true;
+    if (this.#hasMissedRenewal) this.engine.run(() => this.engine.renewals.renewBy(this, this.renewedAt + this.ttlMs / 3));
   }
 
   /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
@@ -156,16 +184,38 @@ export class Session extends Task {
   expire(time) {
     if (this.#isHeld) return this.#expireHold(time);
     if (this.#hasEnded) return Infinity;
+    return Math.min(this.#warnOfOutage(time), this.#expireWait(time));
+  }
+
+  /** Lets a candidate warn of an outage that outlasts its TTL, and returns when to look again. @param {number} time */
+  #warnOfOutage(time) {
+    const { router } = this.engine;
+    if (this.operation !== "campaign" || !(this.sessionID || this.#command.hasWaited)) return Infinity;
+    const warnAt = Math.max(router.outageBeganAt + this.ttlMs, this.#outageWarningAt);
+    if (time < warnAt) return warnAt;
+    const { message } = router.rejection ?? router.nodeError ?? router.describeOutage();
+    const outage = `no service from the cluster for ${Math.round((time - router.outageBeganAt) / 1000)} s`;
+    this.emit("log", { code: "OUTAGE", message: `election ${JSON.stringify(this.name)}: ${outage}: ${message}; still campaigning` });
+    this.#outageWarningAt = time + outageWarningIntervalMs;
+    return this.#outageWarningAt;
+  }
+
+  /** @param {number} time */
+  #expireWait(time) {
     const { waitMs, hasWaited } = this.#command;
-    const { rejection, nodeError } = this.engine.router;
+    const { rejection, nodeError, outageBeganAt } = this.engine.router;
     if (!this.sessionID) {
       // A first call fails in an outage, because its endpoints may be wrong.
       if (hasWaited && time < this.#waitDeadline) return this.#waitDeadline;
       return this.failWithoutService(time, Math.min(Math.max(silenceTimeoutMs, waitMs ?? Infinity), leaderlessTimeoutMs));
     }
-    // The cluster ends the wait itself, unless it is unreachable.
-    const giveUpAt = Math.min(Math.max(this.deadline, this.#waitDeadline + silenceTimeoutMs), this.#waitDeadline + leaderlessTimeoutMs);
-    if (time >= giveUpAt || (rejection && time >= this.deadline)) {
+    // The cluster ends the wait itself, but its clock stands still in an outage. A request that is not queued may only be slow.
+    const isQueued = this.#isClaimed && !this.#grant;
+    const graceMs = isQueued ? 0 : Math.min(this.deadline - this.#waitDeadline, leaderlessTimeoutMs);
+    const giveUpAt = this.#waitDeadline + Math.max(silenceTimeoutMs, graceMs);
+    if (time >= giveUpAt && isQueued && outageBeganAt === Infinity) {
+      this.fail({ code: "WAIT_TIMED_OUT", message: "the time for waiting is over" });
+    } else if (time >= giveUpAt || (rejection && time >= this.deadline)) {
       this.fail(rejection ?? nodeError ?? this.lastError ?? this.engine.router.describeOutage());
     }
     return Math.min(giveUpAt, Math.max(this.deadline, time + 1_000));
@@ -179,7 +229,7 @@ export class Session extends Task {
     if (this.#hasEnded) return;
     this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
     this.stop();
-    if (!this.#isHeld) this.close({ isOutage: !this.sessionID && retryableCodes.includes(failure.code) });
+    if (!this.#isHeld) this.close({ isOutage: retryableCodes.includes(failure.code) });
   }
 
   /** Stops the keep-alives. The session stays open until close, because its end would tell the cluster that the work has stopped. */
@@ -312,6 +362,7 @@ export class Session extends Task {
 
   /** @param {Message} state Of a claim that is queued or granted. @param {number} time */
   #onClaimState(state, time) {
+    if (!state.token && !this.#isClaimed) this.#onQueued();
     this.#isClaimed = true;
     if (!state.token || this.#isHeld || this.#hasEnded) return;
     this.#grant = state;
@@ -328,17 +379,24 @@ export class Session extends Task {
     this.#handOver(time);
   }
 
+  #onQueued() {
+    this.engine.dispatcher.expireAt(this.#waitDeadline + silenceTimeoutMs);
+    if (this.operation === "campaign") this.emit("standby");
+  }
+
   /** @param {number} time */
   #handOver(time) {
     if (!this.#grant || !this.#isClaimed || !this.#isAttached) return;
     if (this.deadline - time < this.#neededMs) return this.engine.renewals.renewBy(this, time + renewalDelayMs);
-    const { token, names, term, predecessor } = this.#grant;
+    const { token, names, term, predecessor, conflictToken } = this.#grant;
     const { host, dispatcher } = this.engine;
     this.#isHeld = true;
     this.token = token;
     this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
     const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
-    this.emit("granted", { session: this.sessionID, token, names: this.names, term, predecessor, deadline, maxHoldDeadline });
+    const takeBy = deadline - Math.min(this.ttlMs / 10, (this.deadline - time) / 2); // leaves time for a keep-alive
+    const grant = { session: this.sessionID, token, names: this.names, term, predecessor, conflictToken };
+    this.emit("granted", { ...grant, deadline, takeBy, maxHoldDeadline });
     dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
   }
 
@@ -361,18 +419,20 @@ export class Session extends Task {
     if (!this.#hasEnded) {
       const endsAt = Math.min(this.deadline, this.#maxHoldDeadline);
       if (time < endsAt) return endsAt;
-      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() });
+      if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() }, !this.isTaken);
       else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
     }
     const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
     if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: `${this.name}: no node has confirmed the write in time` });
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
-    const forgetAt = this.#endedAt + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
+    if (this.engine.router.outageBeganAt !== Infinity) this.#unreachableAt = time; // the cluster's clock may stand still
+    const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
     if (time >= forgetAt) this.finish("closed");
-    return time < dropAt ? dropAt : forgetAt;
+    return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
   }
 
   #describeExpiry() {
+    if (this.#hasMissedRenewal && !this.isTaken) return "the event loop was blocked when the lock was granted";
     const stalledMs = this.engine.stalledMs - this.#stalledMs;
     const { rejection } = this.engine.router;
     if (rejection) return `the cluster rejects the ${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: ${rejection.message}`;

@@ -1,6 +1,7 @@
 // What the engine does for one caller.
 
 import { now } from "../clock.mjs";
+import { retryableCodes } from "../errors.mjs";
 
 /** @import { Engine } from "./engine.mjs" */
 /** @import { Link } from "./link.mjs" */
@@ -8,6 +9,15 @@ import { now } from "../clock.mjs";
 
 export const silenceTimeoutMs = 5_000; // for finding a node that responds, however short the caller waits
 export const leaderlessTimeoutMs = 30_000; // for a cluster without a leader, unless the caller waits for less
+const maxRetryAfterMs = 1_000;
+
+/** Reports whether the same request may succeed later. A node that is starting says NOT_ENABLED. @param {Failure} failure */
+export function isTransient(failure) {
+  return retryableCodes.includes(failure.code) || (failure.code === "NOT_ENABLED" && failure.retryAfterMs > 0);
+}
+
+/** Returns by how much a node extends the pause before a retry. @param {Failure} failure */
+export const retryAfterMs = (failure) => Math.min(failure.retryAfterMs ?? 0, maxRetryAfterMs);
 
 /**
  * A task has at most one request in flight, and computes that request from its state. So nothing is queued for a retry: after a
@@ -31,6 +41,11 @@ export class Task {
     this.id = id;
     /** Identifies the Client, because clients with equal settings share an engine. @type {number} */
     this.client = client;
+  }
+
+  /** Reports whether an exiting process waits for the task. */
+  get delaysExit() {
+    return false;
   }
 
   /** Returns what the task needs from a link, if anything. @param {Link} _link @returns {Request | undefined} */

@@ -1,0 +1,196 @@
+// The rules that all clients share, from docs/semantics.md.
+
+import assert from "node:assert";
+import { once } from "node:events";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "../conch.mjs";
+import { Watchdog, watchdogIntervalMs } from "../src/engine/watchdog.mjs";
+import { grant, session, startFakeNode, token } from "./fake-node.mjs";
+import { runProgram, until } from "./helpers.mjs";
+
+const ttlMs = 600_000;
+const broken = { code: "CLAIM_BROKEN", message: "broken by an operator" };
+
+/** Returns a node that queues the claims for the name busy, and a client with the records of its logger. */
+async function start(t, handlers = {}) {
+  const claim = (body) => ((body.name ?? body.items[0].name) === "busy" ? { position: 1 } : grant(body));
+  const node = await startFakeNode(t, { acquire: claim, campaign: claim, ...handlers });
+  const logged = [];
+  const logger = { info: (message) => logged.push(`info ${message}`), warn: (message) => logged.push(`warn ${message}`) };
+  const client = new Client(node.endpoint, { logger });
+  const lose = async (lock) => {
+    node.push({ claim: { session: Number(lock.session), error: broken } });
+    await once(lock.signal, "abort");
+  };
+  return { node, client, logged, lose };
+}
+
+describe("an inner wait", { concurrency: true }, () => {
+  test("ends with the loss of an enclosing lock or leadership", async (t) => {
+    for (const method of ["lock", "elect"]) {
+      const { node, client, lose } = await start(t);
+      const outer = await client[method]("outer", { ttlMs });
+      const lockInner = () => client.lock("busy", { ttlMs, under: [outer] }, assert.fail).catch((error) => error);
+      const waiting = lockInner();
+      await until(() => node.sent("acquire").some(({ items }) => items[0].name === "busy"));
+      await lose(outer);
+      assert.equal(await waiting, outer.signal.reason);
+      assert.equal(await lockInner(), outer.signal.reason);
+      await until(() => node.sent("cancelClaim").length === 1);
+    }
+  });
+
+  test("outlasts the release of an enclosing lock", async (t) => {
+    const { node, client } = await start(t);
+    const outer = await client.lock("outer", { ttlMs });
+    const waiting = client.lock("busy", { ttlMs, under: [outer] }, () => "worked");
+    await until(() => node.sent("acquire").length === 2);
+    await outer.release();
+    node.push({ claim: { session: session + 1, granted: { token: token + 1 } } });
+    assert.equal(await waiting, "worked");
+  });
+});
+
+describe("after a loss", { concurrency: true }, () => {
+  const lockDelayMs = 1_000;
+  const options = { ttlMs, lockDelayMs };
+  const plan = { action: "RUN", run: {} };
+  const calls = {
+    lock: (client, work) => client.lock("job", options, work),
+    lead: (client, work) => client.lead("job", options, work),
+    once: (client, work) => client.once("job", { ...options, everyMs: 3_600_000 }, work),
+    async "await using"(client, work) {
+      const lock = await client.lock("job", options);
+      await work(lock).finally(() => lock[Symbol.asyncDispose]());
+    },
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    test(`an exception in ${name} confirms the stop after the lock delay, although the client is closed`, async (t) => {
+      const { node, client, lose } = await start(t, { planRun: () => plan });
+      let lostAt;
+      const work = async (lock) => {
+        node.handlers.openSession = () => ({ code: "INVALID_ARGUMENT", message: "ends lead", definite: true });
+        lostAt = performance.now();
+        await lose(lock);
+        throw new Error("aborted");
+      };
+      await assert.rejects(call(client, work), name === "lead" ? /ends lead/ : { name: "Lost" });
+      const confirmed = until(() => node.sent("release", "resign", "closeSession").length).then(() => performance.now() - lostAt);
+      await client.close();
+      assert((await confirmed) >= lockDelayMs, `the stop was confirmed after ${await confirmed} ms`);
+    });
+  }
+
+  test("the caller gets its error at once, and only a return or a release confirms at once", async (t) => {
+    const works = [
+      [(lock) => lock.check(), 0],
+      [() => {}, 1],
+      [(lock) => lock.release().finally(() => lock.check()), 1],
+    ];
+    for (const [finish, confirmations] of works) {
+      const { node, client, lose } = await start(t);
+      const work = (lock) => lose(lock).then(() => finish(lock));
+      await assert.rejects(client.lock("job", { ttlMs, lockDelayMs: ttlMs }, work), { name: "Lost" });
+      await client.get("key");
+      assert.equal(node.sent("release").length, confirmations, String(finish));
+    }
+  });
+});
+
+test("an exception at the program's own shutdown releases at once", async (t) => {
+  const { node, client } = await start(t);
+  const work = ({ signal }) => Promise.all([sleep(ttlMs, undefined, { signal }), client.close()]);
+  await assert.rejects(client.lock("job", { ttlMs }, work), { code: "CLOSED" });
+  assert.equal(node.sent("closeSession").length, 1);
+});
+
+describe("a blocked event loop", { concurrency: true }, () => {
+  const renewalsOf = (node, id) => node.sent("keepAlive").filter(({ sessions }) => sessions.some((each) => each.session === id)).length;
+
+  test("gets no renewal for a grant that it has not taken, and asks again later", async (t) => {
+    const { node } = await start(t);
+    const program = `
+      await client.get("key");
+      const waiting = client.lock("job", { ttlMs: 2_000, waitMs: 0 }, (lock) => console.log(lock.session));
+      await null;
+      block(3_000);
+      await waiting;`;
+    assert(Number((await runProgram(node, program)).stdout) > session);
+    assert.equal(node.sent("cancelClaim")[0].session, session);
+    assert(renewalsOf(node, session) <= 1, "only the keep-alive that precedes a slow grant may be sent");
+  });
+
+  test("keeps a grant whose function has begun", async (t) => {
+    const { node } = await start(t);
+    await runProgram(node, 'await client.lock("job", { ttlMs: 4_000 }, () => block(4_000));');
+    assert(renewalsOf(node, session) >= 2);
+  });
+
+  test("causes one warning after a minute, if a lock is held", () => {
+    const warnings = [];
+    const watchdog = new Watchdog(() => {}, (message) => warnings.push(message));
+    const pass = (ms, name) => Array.from({ length: ms / watchdogIntervalMs }, () => watchdog.tick(name));
+    pass(600_000, undefined);
+    pass(60_000, "job");
+    watchdog.onPong();
+    pass(60_000, "job");
+    assert.deepEqual(warnings, []);
+    pass(600_000, "job");
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /blocked for 60 s.* holds "job"/);
+  });
+});
+
+test("an exit withdraws waiting requests and completes releases, but leaves held locks to expire", async (t) => {
+  for (const end of ["process.exit(1)", 'throw new Error("fails")']) {
+    const { node } = await start(t);
+    const program = `
+      await client.lock("held", { ttlMs: ${ttlMs} });
+      const released = await client.lock("released", { ttlMs: ${ttlMs} });
+      client.lock("busy");
+      await client.get("key");
+      setImmediate(() => { released.release(); ${end}; });`;
+    await assert.rejects(runProgram(node, program), { code: 1 });
+    const sessionsOf = (operation) => node.sent(operation).map((request) => request.session - session);
+    assert.deepEqual([sessionsOf("cancelClaim"), sessionsOf("closeSession").sort()], [[2], [1, 2]]);
+  }
+});
+
+test("a candidate logs its standby with the leader's host, and its election", async (t) => {
+  const { node, client, logged } = await start(t, { showElection: () => ({ election: { leader: { labels: { host: "web-1" } } } }) });
+  const leading = client.lead("busy", { ttlMs }, () => {});
+  await until(() => logged.length);
+  node.push({ claim: { session, leads: grant() } });
+  await leading;
+  const wanted = ["standby; the leader is on web-1", `elected with token ${token}`];
+  assert.deepEqual(logged, wanted.map((text) => `info conch: election "busy": ${text}`));
+});
+
+test("a caller that never had the lock does not get Lost", async (t) => {
+  const { node, client } = await start(t, { acquire: () => ({ token, atMostMs: 1 }) });
+  await assert.rejects(client.lock("job", { ttlMs, atMostMs: 1 }, assert.fail), { name: "ConchError", code: "CLAIM_EXPIRED" });
+  assert.equal(node.sent("cancelClaim").length, 1);
+});
+
+describe("beside a holder of the other kind", { concurrency: true }, () => {
+  const leaderToken = token + 100;
+  const conflicting = () => ({ token, conflictToken: leaderToken });
+
+  test("a lock fails, unless its process leads or runs under the leader", async (t) => {
+    const { node, client } = await start(t, { acquire: conflicting, campaign: () => ({ token: leaderToken }) });
+    const rejection = { name: "ConchError", code: "INVALID_ARGUMENT", message: /election of this name has a leader.*rename the lock/ };
+    await assert.rejects(client.lock("outbox", { ttlMs }, assert.fail), rejection);
+    assert.equal(node.sent("cancelClaim").length, 1);
+    await client.elect("outbox", { ttlMs }, () => new Client(node.endpoint).lock("outbox", { ttlMs }, () => {}));
+    await runProgram(node, 'await client.lock("outbox", () => {});', { env: { CONCH_TOKEN: String(leaderToken) } });
+  });
+
+  test("a candidate and a job only warn", async (t) => {
+    const other = () => ({ token, conflictToken: leaderToken + 1 });
+    const { client, logged } = await start(t, { acquire: other, campaign: other, planRun: () => ({ action: "RUN", run: {} }) });
+    assert.equal(await client.lead("outbox", { ttlMs }, () => "led"), "led");
+    assert((await client.once("outbox", { ttlMs, everyMs: 3_600_000 }, () => {})).ran);
+    assert.equal(logged.filter((record) => /^warn .*rename the lock/.test(record)).length, 2);
+  });
+});
