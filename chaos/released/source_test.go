@@ -16,7 +16,11 @@ import (
 func TestReleasedPackagesImportOnlyTheirOwnRelease(t *testing.T) {
 	added := NeedMachines(t, All).Added
 	for _, r := range All {
-		for _, name := range []string{"record", "locks", "coordinator/store", "coordinator/machine"} {
+		record := "record"
+		if r.AtLeast("1.7.0") {
+			record = "internal/record"
+		}
+		for _, name := range []string{record, "locks", "coordinator/store", "coordinator/machine"} {
 			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
 				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name
 			}) {
