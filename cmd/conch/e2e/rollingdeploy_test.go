@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -56,6 +57,9 @@ func TestGuideLeadersHandOverQuicklyInRollingDeploy(t *testing.T) {
 		})
 	}
 }
+
+// onlyJavaInformation matches no output, and the two lines that Java's default logger prints for each message of the level INFO.
+var onlyJavaInformation = regexp.MustCompile(`^(.*\nINFO: .*\n)*$`)
 
 // guideElection is the election of the guides' leaders.
 const guideElection = "outbox"
@@ -149,7 +153,7 @@ func (d *deployment) stopReplica(place int) {
 		d.t.Fatal("timed out waiting for a replica to exit after SIGTERM")
 	}
 	const jvmExitCode = 128 + int(syscall.SIGTERM)
-	if code := r.cmd.ProcessState.ExitCode(); (code != 0 && code != jvmExitCode) || r.stderr.Len() > 0 {
+	if code := r.cmd.ProcessState.ExitCode(); (code != 0 && code != jvmExitCode) || !onlyJavaInformation.Match(r.stderr.Bytes()) {
 		d.t.Errorf("a replica ended with %v and printed %q, want a normal exit and no error", r.cmd.ProcessState, &r.stderr)
 	}
 	if len(d.replicas) > 0 {

@@ -2,7 +2,9 @@ package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.Code;
 import java.lang.System.Logger.Level;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 
 /** Blocks a caller until its claim is granted. After an error or an interrupt, the claim is withdrawn. */
 final class Acquirer {
@@ -15,17 +17,13 @@ final class Acquirer {
 
   /** user is the thread that will work under the lock and release it, or null. */
   static Claim acquire(Core core, ClaimSpec spec, Thread user) throws InterruptedException {
-    if (Thread.interrupted()) {
-      throw new InterruptedException();
-    }
+    checkInterrupt();
     return acquire(core, spec, user, Futures::await);
   }
 
   /** Is acquire, but runs check at each interval while the claim is queued. An exception of check withdraws the claim. */
   static Claim acquire(Core core, ClaimSpec spec, Thread user, long intervalMillis, Runnable check) throws InterruptedException {
-    if (Thread.interrupted()) {
-      throw new InterruptedException();
-    }
+    checkInterrupt();
     return acquire(core, spec, user, granted -> Futures.await(granted, intervalMillis, check));
   }
 
@@ -35,9 +33,12 @@ final class Acquirer {
 
   private static <E extends Exception> Claim acquire(Core core, ClaimSpec requested, Thread user, Wait<E> wait) throws E {
     ClaimSpec spec = requested.under(LockScope.enclosingTokens(core));
+    List<Claim> enclosing = Stream.concat(LockScope.enclosingClaims().stream(), spec.heldClaims().stream()).toList();
+    long waitDeadline = Clock.now() + spec.waitMillis();
     // Until a session has opened, an unreachable cluster is an error, because the endpoints may be wrong.
     for (boolean isRepeat = false; ; isRepeat = true) {
-      Claim claim = new Claim(core, spec, isRepeat);
+      checkHeld(enclosing);
+      Claim claim = new Claim(core, isRepeat ? spec.withWaitUntil(waitDeadline) : spec, isRepeat);
       synchronized (core) {
         core.checkOpen();
         claim.user = user;
@@ -45,29 +46,70 @@ final class Acquirer {
         claim.opener.start();
       }
       try {
-        wait.until(claim.granted);
+        awaitGrant(claim, enclosing, wait);
         return claim;
+      } catch (LockLostException enclosingLoss) {
+        withdrawOrWarn(claim);
+        throw enclosingLoss;
       } catch (ConchException e) {
         if (!mayQueueAgain(claim, e)) {
           throw withdraw(claim) ? e : withLeftBehind(claim, e);
         }
         core.workers.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
       } catch (Exception | Error failure) {
-        if (!withdraw(claim)) {
-          Core.LOG.log(Level.WARNING, claim.spec.describeLeftBehind());
+        withdrawOrWarn(claim);
+        if (failure instanceof InterruptedException && enclosing.stream().anyMatch(outer -> outer.involuntaryLoss() != null)) {
+          Thread.currentThread().interrupt(); // The interrupt may be the application's own. Otherwise its scope clears the flag.
+          checkHeld(enclosing);
         }
         throw failure;
       }
     }
   }
 
-  /** A caller without a timeout outlasts an outage, unless it holds other locks, which the outage has cost it too. */
+  /** Waits until the claim is granted or has ended, or one of the enclosing claims is lost. */
+  private static <E extends Exception> void awaitGrant(Claim claim, List<Claim> enclosing, Wait<E> wait) throws E {
+    CompletableFuture<Void> outcome = claim.granted.copy();
+    enclosing.forEach(outer -> outer.innerWaits.add(outcome));
+    try {
+      checkHeld(enclosing);
+      wait.until(outcome);
+      checkHeld(enclosing);
+    } finally {
+      enclosing.forEach(outer -> outer.innerWaits.remove(outcome));
+    }
+  }
+
+  /** The loss of an enclosing lock comes first, because it also interrupts the thread. */
+  private static void checkInterrupt() throws InterruptedException {
+    checkHeld(LockScope.enclosingClaims());
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+  }
+
+  private static void checkHeld(List<Claim> enclosing) {
+    for (Claim outer : enclosing) {
+      ConchException loss = outer.involuntaryLoss();
+      if (loss != null) {
+        throw loss.copy();
+      }
+    }
+  }
+
+  /** A caller that waits outlasts an outage. Its timeout then ends the next claim. */
   private static boolean mayQueueAgain(Claim claim, ConchException error) {
     synchronized (claim.core) {
       // Before its deadline, a session ends only if an operator says so.
       boolean hasExpired = claim.session != null && error.is(Code.SESSION_OVER)
           && (Clock.now() >= claim.session.deadline || !claim.session.confirmed);
-      return hasExpired && claim.spec.waitMillis() == Clock.NEVER && claim.spec.template().getAcquire().getUnderCount() == 0;
+      return hasExpired && claim.spec.waitMillis() != 0;
+    }
+  }
+
+  private static void withdrawOrWarn(Claim claim) {
+    if (!withdraw(claim)) {
+      Core.LOG.log(Level.WARNING, claim.spec.describeLeftBehind());
     }
   }
 

@@ -7,7 +7,9 @@ import io.github.conchlock.conch.internal.api.OpenSessionResponse;
 import io.github.conchlock.conch.internal.api.Request;
 import java.lang.System.Logger.Level;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * One request for a lock or a leadership, with a session of its own, from the request to its end. The lock of the core guards the
@@ -26,6 +28,8 @@ final class Claim {
   /** Completes when the session is closed or over. */
   final CompletableFuture<Void> finished = new CompletableFuture<>();
   final SessionOpener opener;
+  /** The waits for other claims that the loss of this claim ends. They may belong to another client, so no lock guards the set. */
+  final Set<CompletableFuture<Void>> innerWaits = ConcurrentHashMap.newKeySet();
 
   Session session; // null until it is open
   Grant grant; // null until the cluster grants the claim
@@ -49,23 +53,31 @@ final class Claim {
   long expiresAt = Clock.NEVER;
   /** Completes when the warning about a loss has been logged. */
   CompletableFuture<Void> lossLogged = CompletableFuture.completedFuture(null);
+  /** When the holder learned of a loss that it had not asked for. */
+  volatile long lostAt = Clock.NEVER;
+  /** When the timer releases a lock whose function has ended, but whose work may still run. */
+  long releaseAt = Clock.NEVER;
   /** The lock was granted at the moment at which its caller gave up. */
   private boolean wasAbandoned;
 
+  private final CandidateLog candidateLog; // null for a lock
+  private final boolean isRepeat;
   private final long waitDeadline;
   private long maxHoldDeadline = Clock.NEVER;
   private boolean hasRefreshedMaxHold;
   private boolean queued;
   private Release release; // null until the caller gives the claim up
 
-  /** With outlastOutage, the claim waits for the cluster to open its session without a timeout. */
-  Claim(Core core, ClaimSpec spec, boolean outlastOutage) {
+  /** isRepeat says that the claim replaces a claim whose session has expired. It then waits for the cluster for all of its wait. */
+  Claim(Core core, ClaimSpec spec, boolean isRepeat) {
     this.core = core;
     this.spec = spec;
+    this.isRepeat = isRepeat;
+    candidateLog = spec.isElection() ? new CandidateLog(this) : null;
     waitDeadline = Clock.now() + spec.waitMillis();
     needsRelease = spec.lockDelayMillis() != 0 || spec.atLeastMillis() != 0;
     long timeoutMillis = Math.min(Transport.LEADERLESS_TIMEOUT_MILLIS, Math.max(Transport.SILENCE_TIMEOUT_MILLIS, spec.waitMillis()));
-    opener = new SessionOpener(core, this, outlastOutage ? Clock.NEVER : timeoutMillis);
+    opener = new SessionOpener(core, this, isRepeat ? Clock.NEVER : timeoutMillis);
   }
 
   Request.Builder request(long sessionId) {
@@ -99,6 +111,14 @@ final class Claim {
   ConchException loss() {
     expireIfDue(Clock.now());
     return ended.getNow(null);
+  }
+
+  /** Is loss, but ignores a release, a transfer by the holder and the closing of the client. It takes the lock of the core itself. */
+  ConchException involuntaryLoss() {
+    synchronized (core) {
+      ConchException loss = loss();
+      return lostAt == Clock.NEVER ? null : loss;
+    }
   }
 
   void onOpened(Session opened, OpenSessionResponse response, long sentAt, boolean wasRepeated) {
@@ -187,6 +207,9 @@ final class Claim {
     } else if (now >= deadline()) {
       expire(now);
     } else {
+      if (candidateLog != null) {
+        candidateLog.onElected();
+      }
       granted.complete(null);
       core.noteDeadline(deadline());
     }
@@ -205,21 +228,35 @@ final class Claim {
       end(new ConchException(Code.NOT_HOLDER, "the thread " + user.getName() + " has ended without unlocking it"));
       release();
     }
+    if (now >= releaseAt) {
+      release();
+    }
     // The work may still run, so the session's lock delay must pass first, and the claim's lock delay must apply afterwards.
     if (now - spec.sessionDelayMillis() >= expiresAt && !isClosing() && !session.ended) {
       needsRelease = false;
       release();
     }
-    if (isClosing() || (session == null && opener.isSending())) {
+    if (isClosing() || (session == null && opener.isSending() && !isRepeat)) {
       return Clock.NEVER;
     }
-    // The cluster enforces the timeout of a wait, unless it is away.
-    if (!granted.isDone() && now >= waitDeadline && core.transport.health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS) {
-      end(core.transport.unavailable(queued ? Code.WAIT_TIMED_OUT : Code.UNAVAILABLE));
-    } else if (ended.isDone() && now >= session.deadline + session.ttlMillis / 10 + spec.sessionDelayMillis() + spec.lockDelayMillis()) {
+    if (!granted.isDone()) {
+      tickWait(now);
+    } else if (ended.isDone() && releaseAt == Clock.NEVER && now >= session.deadline + session.ttlMillis / 10 + spec.totalDelayMillis()) {
       finish(); // The holder has not released its lost lock, which is due to pass on.
     }
     return ended.isDone() || !granted.isDone() ? Clock.NEVER : deadline();
+  }
+
+  /** The cluster enforces the timeout of a wait, but its time stands still in an outage, so the client counts too. */
+  private void tickWait(long now) {
+    boolean hasWaited = queued || isRepeat;
+    if (now >= waitDeadline && core.transport.health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS) {
+      end(core.transport.unavailable(hasWaited ? Code.WAIT_TIMED_OUT : Code.UNAVAILABLE));
+    } else if (hasWaited && grant == null && now >= waitDeadline + Transport.SILENCE_TIMEOUT_MILLIS) {
+      end(new ConchException(Code.WAIT_TIMED_OUT, "the time for waiting is over"));
+    } else if (candidateLog != null) {
+      candidateLog.warnOfOutage(now);
+    }
   }
 
   /** Ends the claim for its caller. A claim that the caller never held is withdrawn. */
@@ -230,6 +267,9 @@ final class Claim {
     ConchException reason = describeEnd(cause);
     boolean isClosedInUse = user != null && wasDelivered() && cause.code().equals(ConchException.CLOSED);
     boolean isGivenUp = isClosing() || transferring || cause.code().equals(ConchException.CLOSED);
+    if (wasDelivered() && !isGivenUp) {
+      lostAt = Clock.now();
+    }
     ended.complete(reason);
     if (session != null) {
       session.renewing = isClosedInUse; // A lock must not change hands while its function still runs.
@@ -240,6 +280,7 @@ final class Claim {
       release();
     } else if (!isGivenUp) {
       lossLogged = core.workers.log(Level.WARNING, "lost " + reason.getMessage());
+      innerWaits.forEach(wait -> wait.completeExceptionally(reason));
     }
   }
 
@@ -262,6 +303,22 @@ final class Claim {
     return release;
   }
 
+  /** Leaves the release to the timer, one lock delay after the loss that has interrupted the holder's function. */
+  void releaseAfterDelay(long interruptedAt) {
+    releaseAt = interruptedAt + spec.totalDelayMillis();
+    user = null;
+    if (Clock.now() >= releaseAt) {
+      release();
+    } else {
+      core.claims.add(this); // The timer forgets a lock that was lost long ago.
+    }
+  }
+
+  /** Reports whether the lock keeps its place for the lock delay, although its function has ended. */
+  boolean awaitsDelayedRelease() {
+    return releaseAt != Clock.NEVER && !isClosing();
+  }
+
   /** Is release for a caller that has stopped waiting, and has not used the lock. */
   Release abandon() {
     wasAbandoned = true;
@@ -270,7 +327,7 @@ final class Claim {
 
   void onClientClosed() {
     end(ConchException.closed());
-    if (user == null) {
+    if (user == null && !awaitsDelayedRelease()) {
       release();
     }
   }
@@ -283,6 +340,9 @@ final class Claim {
   /** Forgets the claim and its session. */
   void finish() {
     core.claims.remove(this);
+    if (grant != null) {
+      NameConflicts.removeHeld(grant.token());
+    }
     if (session != null) {
       session.end("its session has ended");
     }
@@ -295,7 +355,10 @@ final class Claim {
   private void expire(long now) {
     if (now >= session.deadline && session.deadline < expiresAt) {
       String silence = "no response from the cluster within the TTL of " + session.ttlMillis + " ms";
-      end(new ConchException(Code.SESSION_OVER, core.transport.credential.rejection().orElse(silence)));
+      long pauseMillis = core.recentPauseMillis(session.deadline - session.ttlMillis, now);
+      String pause = "this process was paused for " + pauseMillis + " ms, and the TTL is " + session.ttlMillis + " ms";
+      String cause = pauseMillis >= session.ttlMillis / 2 ? pause : silence;
+      end(new ConchException(Code.SESSION_OVER, core.transport.credential.rejection().orElse(cause)));
     } else {
       end(new ConchException(Code.CLAIM_EXPIRED, "its maximum hold time is over"));
     }
@@ -303,6 +366,9 @@ final class Claim {
 
   /** The response is null while the claim is queued. sentAt is a time before the cluster responded. */
   private void onResponse(Grant response, long sentAt) {
+    if (!queued && response == null && candidateLog != null) {
+      candidateLog.onQueued();
+    }
     queued = true;
     if (response == null || ended.isDone()) {
       return;
@@ -310,6 +376,8 @@ final class Claim {
     boolean isFirst = grant == null;
     if (isFirst) {
       grant = response;
+      NameConflicts.addHeld(grant.token());
+      NameConflicts.check(this);
     }
     if (spec.atMostMillis() != 0 && !granted.isDone()) {
       // The clocks count whole milliseconds, and the holder must stop first.
@@ -331,7 +399,7 @@ final class Claim {
     if (transferring && cause.is(Code.CLAIM_CANCELLED, Code.NOT_HOLDER)) {
       return new LockLostException(Code.CLAIM_TRANSFERRED.name(), name + ": the leadership was transferred");
     }
-    if (wasDelivered() || (grant != null && cause.code().matches("CLAIM_.*|SESSION_.*"))) {
+    if (wasDelivered()) {
       return new LockLostException(cause.code(), text);
     }
     if (cause.is(Code.HELD, Code.WAIT_TIMED_OUT)) {

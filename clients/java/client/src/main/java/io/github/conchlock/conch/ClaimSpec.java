@@ -14,8 +14,11 @@ import java.util.stream.Stream;
  * @param template an Acquire or a Campaign without its session and its timeout
  * @param sessionDelayMillis how much longer the session lasts in the cluster than the TTL that the client counts
  * @param waitMillis 0 for a try-lock, or NEVER
+ * @param heldClaims the claims of the option under, whose loss ends the wait
+ * @param allowsLeader a leader or lock of the same name causes only a warning
  */
-record ClaimSpec(String name, Request template, long ttlMillis, long sessionDelayMillis, long waitMillis) {
+record ClaimSpec(String name, Request template, long ttlMillis, long sessionDelayMillis, long waitMillis, List<Claim> heldClaims,
+    boolean allowsLeader) {
   static final long DEFAULT_TTL_MILLIS = 10_000;
   static final long DEFAULT_LOCK_DELAY_MILLIS = 5_500;
   private static final long MIN_TTL_MILLIS = 500;
@@ -62,6 +65,11 @@ record ClaimSpec(String name, Request template, long ttlMillis, long sessionDela
     return Math.max(template.getAcquire().getLockDelayMs(), template.getCampaign().getLockDelayMs());
   }
 
+  /** Returns the time that a holder gets to stop after a loss. */
+  long totalDelayMillis() {
+    return sessionDelayMillis + lockDelayMillis();
+  }
+
   /**
    * Returns the TTL of the session in the cluster. A delay that exceeds the limit is covered by the last tenth of the TTL, on which the
    * client does not rely. An invalid TTL stays as it is, so that the cluster rejects it.
@@ -91,7 +99,12 @@ record ClaimSpec(String name, Request template, long ttlMillis, long sessionDela
   }
 
   ClaimSpec withWait(long millis) {
-    return new ClaimSpec(name, template, ttlMillis, sessionDelayMillis, millis);
+    return new ClaimSpec(name, template, ttlMillis, sessionDelayMillis, millis, heldClaims, allowsLeader);
+  }
+
+  /** Shortens the wait to a deadline of {@link Clock}. A wait without a limit and a try-lock stay as they are. */
+  ClaimSpec withWaitUntil(long deadline) {
+    return waitMillis == 0 || waitMillis == Clock.NEVER ? this : withWait(Math.max(1, deadline - Clock.now()));
   }
 
   /** Adds the tokens of locks that the caller holds while it waits. */
@@ -101,7 +114,7 @@ record ClaimSpec(String name, Request template, long ttlMillis, long sessionDela
     }
     List<Long> all = Stream.concat(template.getAcquire().getUnderList().stream(), tokens.stream()).distinct().limit(MAX_UNDER).toList();
     Request extended = Request.newBuilder().setAcquire(template.getAcquire().toBuilder().clearUnder().addAllUnder(all)).build();
-    return new ClaimSpec(name, extended, ttlMillis, sessionDelayMillis, waitMillis);
+    return new ClaimSpec(name, extended, ttlMillis, sessionDelayMillis, waitMillis, heldClaims, allowsLeader);
   }
 
   /** Returns the request for a session, with the part of the wait that is left. */

@@ -24,7 +24,7 @@ import java.util.Optional;
  * }</pre>
  *
  * <p>A call throws {@link ConchException} if the cluster rejects it, if no node responds for 5 s, or if the cluster has no leader for
- * 30 s. A queued lock request without a time limit outlasts any outage. An interrupt ends a wait, and withdraws its request.
+ * 30 s. A queued lock request outlasts an outage, up to its own time limit. An interrupt ends a wait, and withdraws its request.
  *
  * <p>Any thread may wait, including a virtual thread. A ForkJoinPool replaces a thread that waits for the cluster, up to the pool's limit
  * of threads. Beyond that limit, the pool's other tasks stay queued until a wait ends.
@@ -119,10 +119,12 @@ public final class Conch implements AutoCloseable {
 
   /**
    * Waits for a lock, runs the task on the current thread, and releases the lock. If the lock is lost, the thread is interrupted. That
-   * interrupt is cleared when the task ends.
+   * interrupt is cleared when the task ends. If the task then returns, the next holder starts at once. If the task throws, the next holder
+   * starts one lock delay after the loss, because work in other threads or processes may still run.
    *
    * @throws NotGrantedException if the time for waiting is over
-   * @throws LockLostException if the lock was lost before the task ended; an exception of the task is then suppressed
+   * @throws LockLostException if the lock was lost before the task ended; an exception of the task is then suppressed. The loss of an
+   *     enclosing lock or leadership also ends the wait with this exception.
    */
   public <E extends Exception> void withLock(String name, LockOptions options, Task<Lease, E> task) throws E, InterruptedException {
     callWithLock(name, options, asWork(task));

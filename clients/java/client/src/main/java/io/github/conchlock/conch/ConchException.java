@@ -60,6 +60,11 @@ public class ConchException extends RuntimeException {
     return is(Code.UNKNOWN_OUTCOME, Code.NO_LEADER, Code.OVERLOADED, Code.UNAVAILABLE, Code.CELL_ELSEWHERE);
   }
 
+  /** Reports whether the error of a handshake lies with the client's credential or settings, so that no other node would help. */
+  boolean rejectsClient() {
+    return details == null ? !isRetryable() : is(Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.CELL_NOT_FOUND, Code.INVALID_ARGUMENT);
+  }
+
   /** Returns the same error with the stack trace of the current thread. */
   ConchException copy() {
     return new ConchException(code, description, details);

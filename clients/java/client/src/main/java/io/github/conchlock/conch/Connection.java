@@ -35,6 +35,7 @@ final class Connection {
   /** What the worst supported link achieves in a bad case. */
   private static final int SLOW_LINK_BYTES_PER_SECOND = 400 << 10;
   private static final long PROBE_PAUSE_MILLIS = 250;
+  private static final long MAX_RETRY_AFTER_MILLIS = 1_000;
   /** A node serves the handshake of a standby last, and closes a standby first. */
   private static final List<String> STANDBY_PROTOCOLS = List.of("http/1.1", "conch-standby");
   private static final long HELLO_ID = 1;
@@ -208,13 +209,13 @@ final class Connection {
   /** Asks a node without a leader again for a while, which costs the node far less than another handshake. */
   private void awaitQuorum(Consumer<Response> onProgress) throws IOException, InterruptedException {
     Response probed = awaitProbe(onProgress);
-    while (probed.getError().getCode() == Code.NO_LEADER && Clock.now() - greetedAt < TIMEOUT_MILLIS) {
+    while (isUnanswered(probed) && Clock.now() - greetedAt < TIMEOUT_MILLIS) {
       onProgress.accept(probed);
-      Thread.sleep(PROBE_PAUSE_MILLIS);
+      Thread.sleep(probePauseMillis(probed));
       drpc.write(Drpc.MESSAGE, ClientFrames.newBuilder().addRequests(probe().setId(PROBE_ID)).build().toByteArray());
       probed = awaitProbe(onProgress);
     }
-    if (showsBadNode(probed)) {
+    if (isUnanswered(probed) || probed.getError().getCode() == Code.CELL_ELSEWHERE) {
       throw ConchException.of(probed.getError());
     }
   }
@@ -237,10 +238,16 @@ final class Connection {
     return probed;
   }
 
-  /** Reports whether a response says that the client should use another node. */
-  static boolean showsBadNode(Response response) {
-    Code code = response.getError().getCode();
-    return code == Code.NO_LEADER || code == Code.UNAVAILABLE || code == Code.CELL_ELSEWHERE;
+  /** Reports whether the response to a probe proves no quorum, so that the probe must be repeated. */
+  static boolean isUnanswered(Response probed) {
+    Code code = probed.getError().getCode();
+    return code == Code.NO_LEADER || code == Code.OVERLOADED || code == Code.UNAVAILABLE || code == Code.UNKNOWN_OUTCOME
+        || (code == Code.NOT_ENABLED && probed.getError().getRetryAfterMs() > 0);
+  }
+
+  /** Returns the pause before an unanswered probe is repeated. */
+  static long probePauseMillis(Response probed) {
+    return PROBE_PAUSE_MILLIS + Math.min(probed.getError().getRetryAfterMs(), MAX_RETRY_AFTER_MILLIS);
   }
 
   private List<Response> read() throws IOException {

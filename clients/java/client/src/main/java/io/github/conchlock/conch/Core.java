@@ -20,6 +20,7 @@ import java.util.concurrent.locks.LockSupport;
 final class Core {
   static final System.Logger LOG = System.getLogger(Core.class.getPackageName());
   private static final long TICK_MILLIS = 100;
+  private static final long MIN_PAUSE_MILLIS = 250;
   /** How long close waits for functions to return and for releases. */
   private static final long CLOSE_TIMEOUT_MILLIS = 5_000;
 
@@ -35,6 +36,10 @@ final class Core {
   private final Thread timer = Workers.newDaemon("conch-timer", this::runTimer);
   private long closedAt = Clock.NEVER;
   private boolean shutDown;
+  private long tickedAt = Clock.now();
+  // The latest time in which the timer did not run, as in a garbage collection or a suspended process.
+  private long pauseMillis;
+  private long pauseEndedAt;
 
   private Core(ClientConfig config) {
     this.config = config;
@@ -84,6 +89,11 @@ final class Core {
     }
   }
 
+  /** Returns the length of a pause of this process that lasts until now, or else of the latest pause if it ended after a time. */
+  long recentPauseMillis(long since, long now) {
+    return Math.max(now - tickedAt, pauseEndedAt >= since ? pauseMillis : 0);
+  }
+
   /** Implements {@link Conch#close}. The connection stays open for as long as a lock is in use. */
   void close() {
     List<Claim> pending = new ArrayList<>();
@@ -93,7 +103,7 @@ final class Core {
       List.copyOf(watches).forEach(Watch::close);
       for (Claim claim : List.copyOf(claims)) {
         claim.onClientClosed();
-        if (claim.user != Thread.currentThread() && !shutDown) {
+        if (claim.user != Thread.currentThread() && !claim.awaitsDelayedRelease() && !shutDown) {
           pending.add(claim);
         }
       }
@@ -144,6 +154,11 @@ final class Core {
 
   /** Returns the next deadline of a claim or a keep-alive. */
   private long tick(long now) {
+    if (now - tickedAt >= MIN_PAUSE_MILLIS) {
+      pauseMillis = now - tickedAt;
+      pauseEndedAt = now;
+    }
+    tickedAt = now;
     long next = Clock.NEVER;
     for (Claim claim : List.copyOf(claims)) {
       next = Math.min(next, claim.tick(now));

@@ -29,6 +29,7 @@ final class Dialer {
   private static final long STANDBY_STAGGER_MILLIS = Connection.TIMEOUT_MILLIS / 2;
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 500;
+  private static final long REJECTION_PAUSE_MILLIS = 1_000;
   /** With random picks among three nodes, this many attempts all reach the same node in one of 531,000 cases. */
   private static final int MAX_BALANCER_ATTEMPTS = 12;
   private static final long BALANCER_STAGGER_MILLIS = 200;
@@ -63,15 +64,13 @@ final class Dialer {
   /** Starts the search after a delay, which skipWait ends. onEnd runs under the lock of the core, unless the search was stopped. */
   Dialer start(long delayMillis, Runnable onEnd) {
     long staggerMillis = core.sessions.staggerMillis();
-    // Only a client with sessions is likely to be one of many that have just lost their node.
-    long firstStaggerMillis = core.sessions.isEmpty() ? MIN_STAGGER_MILLIS : staggerMillis;
     core.workers.run(() -> {
       try {
         failures.tryAcquire(delayMillis, TimeUnit.MILLISECONDS);
         if (forStandby) {
           searchOnce();
         } else {
-          searchUntilStopped(firstStaggerMillis, staggerMillis);
+          searchUntilStopped(staggerMillis);
         }
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
@@ -110,7 +109,7 @@ final class Dialer {
     }
   }
 
-  private void searchUntilStopped(long firstStaggerMillis, long staggerMillis) throws InterruptedException {
+  private void searchUntilStopped(long staggerMillis) throws InterruptedException {
     long began = Clock.now();
     for (int round = 1; !isStopped(); round++) {
       long pauseMillis;
@@ -120,7 +119,7 @@ final class Dialer {
         runRound(BALANCER_STAGGER_MILLIS, true);
         pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
       } else {
-        runRound(Math.min(round == 1 ? firstStaggerMillis : staggerMillis, extraAttemptsAt - Clock.now()), false);
+        runRound(Math.min(readStepMillis(), extraAttemptsAt - Clock.now()), false);
         long jitterMillis = Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
         pauseMillis = retryAfterMillis + Math.min(jitterMillis, extraAttemptsAt - Clock.now());
       }
@@ -132,6 +131,12 @@ final class Dialer {
       }
       stopped.await(pauseMillis, TimeUnit.MILLISECONDS);
       retryAfterMillis = 0;
+    }
+  }
+
+  private long readStepMillis() {
+    synchronized (core) {
+      return core.sessions.searchStepMillis(Clock.now());
     }
   }
 
@@ -228,7 +233,8 @@ final class Dialer {
       return;
     }
     if (failure instanceof ConchException error && error.details != null) {
-      retryAfterMillis = Math.min(error.details.getRetryAfterMs(), MAX_STAGGER_MILLIS);
+      retryAfterMillis = error.rejectsClient() ? REJECTION_PAUSE_MILLIS + Clock.jitter(MAX_PAUSE_MILLIS)
+          : Math.min(error.details.getRetryAfterMs(), MAX_STAGGER_MILLIS);
       isRejected |= error.is(Code.OVERLOADED) || !error.isRetryable();
       if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {
         redirects = error.details.getEndpointsList().stream().map(Endpoint::parse).toList();

@@ -4,6 +4,7 @@ import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.CampaignRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import java.time.Duration;
+import java.util.List;
 
 /** The options of a candidate. They are immutable, and can be used for any number of campaigns. */
 public final class ElectionOptions {
@@ -31,7 +32,8 @@ public final class ElectionOptions {
 
   ClaimSpec toSpec(String name, String value) {
     CampaignRequest.Builder request = template.toBuilder().setName(name).setValue(ByteString.copyFromUtf8(value));
-    return new ClaimSpec(name, Request.newBuilder().setCampaign(request).build(), ttlMillis, sessionDelayMillis, waitMillis);
+    return new ClaimSpec(name, Request.newBuilder().setCampaign(request).build(), ttlMillis, sessionDelayMillis, waitMillis,
+        List.of(), true);
   }
 
   /** Builds {@link ElectionOptions}. */

@@ -130,7 +130,7 @@ final class JobCall<E extends Exception> {
 
   private void release() {
     if (lease != null) {
-      lease.releaseQuietly();
+      lease.releaseAfterFunction();
       lease = null;
     }
   }
@@ -145,7 +145,8 @@ final class JobCall<E extends Exception> {
       failure = e;
     }
     PlanRunResponse done = PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
-    boolean mayRetry = retries && !(failure instanceof InterruptedException) && !(failure instanceof Error);
+    boolean isEnclosingLost = LockScope.enclosingClaims().stream().anyMatch(outer -> outer.involuntaryLoss() != null);
+    boolean mayRetry = retries && !isEnclosingLost && !(failure instanceof InterruptedException) && !(failure instanceof Error);
     if (failure != null && mayRetry) {
       retryLog.warn("job " + spec.name() + ": this attempt has failed", failure);
     }

@@ -24,7 +24,7 @@ public final class JobOptions {
   /** Builds {@link JobOptions}. */
   public static final class Builder {
     private final PlanRunRequest.Builder plan = PlanRunRequest.newBuilder();
-    private final LockOptions.Builder lock = LockOptions.builder();
+    private final LockOptions.Builder lock = LockOptions.builder().allowLeader();
 
     private Builder() {}
 

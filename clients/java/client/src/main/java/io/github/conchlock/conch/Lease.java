@@ -204,6 +204,20 @@ public sealed class Lease implements AutoCloseable permits Leadership {
     close();
   }
 
+  /** Releases the lock of a function that has ended, unless the timer will do so after the lock delay. */
+  void releaseAfterFunction() {
+    CompletableFuture<Void> lossLogged;
+    synchronized (core) {
+      lossLogged = claim.awaitsDelayedRelease() ? claim.lossLogged : null;
+    }
+    if (lossLogged == null) {
+      releaseQuietly();
+    } else {
+      lossReported = true;
+      Futures.joinDone(lossLogged, LOG_TIMEOUT_MILLIS);
+    }
+  }
+
   /** Starts a transaction that runs the operation only while the lock is held. Otherwise the lease is lost, and the future fails. */
   CompletableFuture<Response> writeFenced(Op.Builder operation) {
     Compare.Builder held = Compare.newBuilder().setTarget(Compare.Target.HELD_LOCK).setKey(ByteString.copyFromUtf8(name()));

@@ -4,7 +4,6 @@ import io.github.conchlock.conch.internal.api.AcquireRequest;
 import io.github.conchlock.conch.internal.api.ClaimItem;
 import io.github.conchlock.conch.internal.api.Mode;
 import io.github.conchlock.conch.internal.api.Request;
-import java.util.Arrays;
 import java.util.List;
 
 /** The options of a lock request. They are immutable, and can be used for any number of requests. */
@@ -13,17 +12,20 @@ public final class LockOptions {
   public static final LockOptions DEFAULTS = builder().build();
 
   final boolean outlivesClient;
+  private final boolean allowsLeader;
   private final AcquireRequest template;
   private final ClaimItem item;
   private final List<String> otherNames;
+  private final List<Claim> heldClaims;
   private final long ttlMillis;
   private final long sessionDelayMillis;
   private final long waitMillis;
 
   private LockOptions(Builder builder) {
     template = AcquireRequest.newBuilder().putAllLabels(Labels.withDefaults(builder.labels)).setLockDelayMs(builder.claimDelayMillis())
-        .setAtLeastMs(builder.atLeastMillis).setAtMostMs(builder.atMostMillis).setAny(!builder.or.isEmpty()).addAllUnder(builder.under)
-        .build();
+        .setAtLeastMs(builder.atLeastMillis).setAtMostMs(builder.atMostMillis).setAny(!builder.or.isEmpty())
+        .addAllUnder(builder.under.stream().map(Lease::token).toList()).build();
+    heldClaims = builder.under.stream().map(lease -> lease.claim).toList();
     Mode mode = builder.shared ? Mode.SHARED : Mode.EXCLUSIVE;
     item = ClaimItem.newBuilder().setMode(builder.permits > 0 ? Mode.PERMITS : mode).setPermits(builder.permits)
         .setCapacity(builder.capacity).build();
@@ -32,6 +34,7 @@ public final class LockOptions {
     sessionDelayMillis = builder.sessionDelayMillis();
     waitMillis = builder.waitMillis;
     outlivesClient = builder.outlivesClient;
+    allowsLeader = builder.allowsLeader;
   }
 
   /** Returns a builder that starts with the default options. */
@@ -42,18 +45,20 @@ public final class LockOptions {
   ClaimSpec toSpec(String name) {
     AcquireRequest.Builder request = template.toBuilder().addItems(item.toBuilder().setName(name));
     otherNames.forEach(other -> request.addItems(item.toBuilder().setName(other)));
-    return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, sessionDelayMillis, waitMillis);
+    return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, sessionDelayMillis, waitMillis, heldClaims,
+        allowsLeader);
   }
 
   /** Builds {@link LockOptions}. */
   public static final class Builder extends ClaimBuilder<Builder> {
     private boolean shared;
     private boolean outlivesClient;
+    private boolean allowsLeader;
     private int permits;
     private int capacity;
     private List<String> and = List.of();
     private List<String> or = List.of();
-    private List<Long> under = List.of();
+    private List<Lease> under = List.of();
 
     private Builder() {}
 
@@ -90,15 +95,27 @@ public final class LockOptions {
       return this;
     }
 
-    /** Names locks that the caller holds while it waits, for deadlock detection. Enclosing calls of withLock count by themselves. */
+    /**
+     * Names locks that the caller holds while it waits, for deadlock detection. The loss of such a lock ends the wait. Enclosing calls
+     * of withLock count by themselves.
+     */
     public Builder under(Lease... held) {
-      under = Arrays.stream(held).map(Lease::token).toList();
+      under = List.of(held);
       return this;
     }
 
     /** Keeps the lease of lock or tryLock held and renewed after {@link Conch#close}, until the lease itself is closed. */
     public Builder outliveClient() {
       outlivesClient = true;
+      return this;
+    }
+
+    /**
+     * Only logs a warning if another process leads an election with the lock's name, where the call would otherwise fail. It is meant for
+     * schedulers, whose tasks must keep running. The lock does not exclude that leader.
+     */
+    public Builder allowLeader() {
+      allowsLeader = true;
       return this;
     }
 

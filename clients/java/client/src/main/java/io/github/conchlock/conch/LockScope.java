@@ -30,12 +30,21 @@ final class LockScope {
     return tokens;
   }
 
+  /** Returns the locks and leaderships of all clients whose functions the current thread is in. */
+  static List<Claim> enclosingClaims() {
+    List<Claim> claims = new ArrayList<>();
+    for (LockScope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
+      claims.add(scope.claim);
+    }
+    return claims;
+  }
+
   /** Is run, and then releases the lease. */
   static <L extends Lease, T, E extends Exception> T runAndRelease(L lease, Conch.Work<L, T, E> work) throws E {
     try {
       return run(lease, work);
     } finally {
-      lease.releaseQuietly();
+      lease.releaseAfterFunction();
     }
   }
 
@@ -47,7 +56,11 @@ final class LockScope {
     T result;
     try {
       result = work.call(lease);
+    } catch (Error e) {
+      scope.delayReleaseIfInterrupted();
+      throw e;
     } catch (Exception e) {
+      scope.delayReleaseIfInterrupted();
       boolean isForeignInterrupt = e instanceof InterruptedException && !scope.ownsInterrupt;
       LockLostException loss = scope.findLoss();
       if (loss == null || (e instanceof LockLostException && e.getMessage().equals(loss.getMessage()))) {
@@ -90,6 +103,20 @@ final class LockScope {
   private synchronized void interruptIfRunning() {
     if (running) {
       thread.interrupt();
+    }
+  }
+
+  /**
+   * An exception after a loss does not show that the work has stopped: the interrupt may only have ended the wait for a child process
+   * or another thread. The loss of an enclosing lock interrupts the same work.
+   */
+  private void delayReleaseIfInterrupted() {
+    long lostAt = enclosingClaims().stream().filter(held -> held.involuntaryLoss() != null).mapToLong(held -> held.lostAt)
+        .min().orElse(Clock.NEVER);
+    synchronized (claim.core) {
+      if (lostAt != Clock.NEVER && !claim.isClosing()) {
+        claim.releaseAfterDelay(claim.lostAt == Clock.NEVER ? lostAt : claim.lostAt);
+      }
     }
   }
 

@@ -43,7 +43,8 @@ final class Release {
       return;
     }
     claim.session.renewing = false;
-    if (claim.session.ended && claim.wasDelivered() && claim.core.claims.contains(claim)) {
+    if (claim.session.ended && claim.wasDelivered()) {
+      claim.core.claims.add(claim); // After an outage, the cluster still counts a session that the client has forgotten.
       confirmWithoutSession(claim::finish);
     } else if (claim.session.ended) {
       claim.finish();

@@ -21,7 +21,6 @@ final class Session {
   /** False while the deadline is only a timeout for the first keep-alive, because the session was slow to open. */
   boolean confirmed;
   long renewAt;
-  long overdueAt = Clock.NEVER;
   boolean renewing = true;
   boolean ended;
 
@@ -135,13 +134,12 @@ final class Session {
     }
   }
 
-  void onKeepAliveSent(long now, long timeoutMillis) {
+  void onKeepAliveSent(long now) {
     lastKeepAlive = now;
     renewAt = now + ttlMillis / 3;
     if (now < finalRenewalAt()) {
       renewAt = Math.min(renewAt, finalRenewalAt());
     }
-    overdueAt = Math.min(overdueAt, now + Math.min(timeoutMillis, ttlMillis / 6));
   }
 
   void onAlive(long number) {
@@ -158,13 +156,11 @@ final class Session {
       renewal.complete(null);
     }
     confirmed = true;
-    overdueAt = Clock.NEVER;
     claim.deliverIfReady();
   }
 
   void detach() {
     attached = false;
-    overdueAt = Clock.NEVER;
   }
 
   /** Asks the cluster for the state of the claim. Other requests wait until the cluster has checked the nonce. */

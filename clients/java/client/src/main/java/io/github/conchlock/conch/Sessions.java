@@ -52,6 +52,13 @@ final class Sessions {
     return Math.max(Dialer.MIN_STAGGER_MILLIS, Math.min(shortestTtlMillis / 10, Dialer.MAX_STAGGER_MILLIS));
   }
 
+  /** Returns the time between two attempts of a search, which is shortest within three such steps of a deadline. */
+  long searchStepMillis(long now) {
+    long stepMillis = staggerMillis();
+    boolean isUrgent = isEmpty() || byId.values().stream().anyMatch(each -> each.renewing && each.deadline - now < 3 * stepMillis);
+    return isUrgent ? Dialer.MIN_STAGGER_MILLIS : stepMillis;
+  }
+
   boolean isAnyNearDeadline(long now) {
     return byId.values().stream().anyMatch(session -> session.isRenewable() && session.deadline - now < session.ttlMillis / 4);
   }
@@ -68,15 +75,7 @@ final class Sessions {
       // Sessions that are due soon join in, so that all sessions come to share one request.
       send(renewable.stream().filter(session -> now >= session.renewAt - session.ttlMillis / 6).toList(), now);
     }
-    long next = Clock.NEVER;
-    for (Session session : renewable) {
-      if (now >= session.overdueAt) {
-        session.overdueAt = Clock.NEVER;
-        core.transport.health.suspect(now);
-      }
-      next = Math.min(next, Math.min(session.renewAt, session.overdueAt));
-    }
-    return next;
+    return renewable.stream().mapToLong(session -> session.renewAt).min().orElse(Clock.NEVER);
   }
 
   /** Sends keep-alives. Their number is the time of sending, so an acknowledgement yields the deadline without any bookkeeping. */
@@ -85,9 +84,10 @@ final class Sessions {
       KeepAliveRequest.Builder batch = KeepAliveRequest.newBuilder();
       for (Session session : due.subList(first, Math.min(due.size(), first + MAX_BATCH))) {
         batch.addSessions(KeepAlive.newBuilder().setSession(session.id).setNumber(now));
-        session.onKeepAliveSent(now, core.transport.health.timeoutMillis());
+        session.onKeepAliveSent(now);
       }
       core.transport.post(Request.newBuilder().setKeepAlive(batch));
+      core.transport.health.probe(now);
     }
   }
 

@@ -19,7 +19,9 @@ final class Standby {
   private final Transport transport;
   private Connection connection; // null if there is no standby
   private Dialer dialer; // the latest search for a standby; null if there was none
-  private long probeId; // 0 unless a probe is in flight
+  private long probeId; // 0 unless a probe is unanswered
+  /** When to repeat a probe that the node has rejected. */
+  private long repeatAt = Clock.NEVER;
   private long delayMillis = MIN_DELAY_MILLIS;
   /** When to open or check the standby, or to give up on its probe. It is NEVER until a session has been renewed. */
   private long dueAt = Clock.NEVER;
@@ -73,9 +75,15 @@ final class Standby {
   void probe() {
     stopDialing();
     if (connection != null) {
-      probeId = transport.nextId();
       dueAt = Clock.now() + Connection.TIMEOUT_MILLIS;
-      connection.send(Connection.probe().setId(probeId).build());
+      sendProbe();
+    }
+  }
+
+  /** Unlike tick, it also runs while the transport looks for a node. */
+  void repeatProbeIfDue(long now) {
+    if (probeId != 0 && now >= repeatAt) {
+      sendProbe();
     }
   }
 
@@ -83,9 +91,13 @@ final class Standby {
     if (from != connection) {
       return;
     }
-    if (Connection.showsBadNode(response) || response.getError().getCode() == Code.UNAUTHENTICATED) {
+    boolean isProbe = probeId != 0 && response.getId() == probeId;
+    Code code = response.getError().getCode();
+    if (code == Code.CELL_ELSEWHERE || (code == Code.UNAUTHENTICATED && !isProbe)) {
       drop(response.getError().getMessage());
-    } else if (probeId != 0 && response.getId() == probeId) {
+    } else if (isProbe && Connection.isUnanswered(response)) {
+      repeatAt = Clock.now() + Connection.probePauseMillis(response);
+    } else if (isProbe) {
       probeId = 0;
       delayMillis = MIN_DELAY_MILLIS;
       dueAt = Clock.now() + CHECK_INTERVAL_MILLIS;
@@ -114,6 +126,12 @@ final class Standby {
     dueAt = Clock.NEVER;
   }
 
+  private void sendProbe() {
+    probeId = transport.nextId();
+    repeatAt = Clock.NEVER;
+    connection.send(Connection.probe().setId(probeId).build());
+  }
+
   private void drop(String problem) {
     core.workers.log(Level.DEBUG, "closed the standby connection to " + connection.endpoint + ": " + problem);
     connection.close();
@@ -124,8 +142,8 @@ final class Standby {
   }
 
   private void scheduleOpening() {
-    dueAt = Clock.now() + delayMillis / 4 + Clock.jitter(delayMillis * 3 / 2);
-    delayMillis = Math.min(delayMillis * 3 / 2, MAX_DELAY_MILLIS);
+    dueAt = Clock.now() + delayMillis / 3 + Clock.jitter(delayMillis * 4 / 3);
+    delayMillis = Math.min(2 * delayMillis, MAX_DELAY_MILLIS);
   }
 
   private boolean isDialing() {

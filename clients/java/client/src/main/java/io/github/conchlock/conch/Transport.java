@@ -144,7 +144,7 @@ final class Transport {
       stopDialing();
       health.reset();
     } else if (connection != null) {
-      health.tick(now, oldestSentAt);
+      health.tick(now, oldestSentAt, core.sessions.staggerMillis());
     } else if (now >= dialAt) {
       health.noteOutage(now);
       dial();
@@ -152,6 +152,7 @@ final class Transport {
     if (connection != null && now >= renewCredentialAt) {
       renewCredential(connection);
     }
+    standby.repeatProbeIfDue(now);
     if (dialer == null && (connection != null || core.sessions.isEmpty())) {
       standby.tick(now);
     }
@@ -255,7 +256,7 @@ final class Transport {
     lastProblem = endpoint + ": " + describe(failure);
     hasTlsMismatch |= Connection.isTlsMismatch(failure);
     core.workers.log(Level.DEBUG, "cannot connect to " + lastProblem);
-    if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
+    if (failure instanceof ConchException error && error.rejectsClient() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
       credential.onError(error);
       warnOfRejection(error);
@@ -344,13 +345,16 @@ final class Transport {
     } else if (response.getId() == 0) {
       core.sessions.onEvent(response);
     }
-    if (response.getError().getCode() == Code.UNAUTHENTICATED) {
+    Code code = response.getError().getCode();
+    if (code == Code.CELL_ELSEWHERE) {
+      disconnect(response.getError().getMessage());
+    } else if (health.isProbe(response)) {
+      health.onProbed(response);
+    } else if (code == Code.UNAUTHENTICATED) {
       standby.reset(); // Only a new connection reads the credential again.
       disconnect(response.getError().getMessage());
-    } else if (Connection.showsBadNode(response)) {
-      disconnect(response.getError().getMessage());
-    } else {
-      health.onResponse(response.getId());
+    } else if (code == Code.NO_LEADER || code == Code.UNAVAILABLE) {
+      health.suspect(Clock.now());
     }
   }
 

@@ -21,7 +21,8 @@ final class Workers {
       new LinkedBlockingQueue<>(MAX_QUEUED_MESSAGES), task -> newDaemon("conch-logger", task), new ThreadPoolExecutor.DiscardPolicy());
 
   static Thread newDaemon(String name, Runnable task) {
-    Thread thread = new Thread(task, name);
+    // A thread serves all callers, so it must not inherit the thread-local variables of the caller that happens to start it.
+    Thread thread = new Thread(null, task, name, 0, false);
     thread.setDaemon(true);
     return thread;
   }

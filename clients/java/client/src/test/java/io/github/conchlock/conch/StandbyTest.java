@@ -107,6 +107,19 @@ class StandbyTest extends ClusterFixture {
   }
 
   @Test
+  void overloadedProbeIsNoAnswer() throws Exception {
+    lockWithStandby();
+    var overloaded = io.github.conchlock.conch.internal.api.Error.newBuilder().setCode(Code.OVERLOADED).build();
+    AtomicInteger standbyRejections = new AtomicInteger(1);
+    second.refusing = true;
+    second.rewriteResponse = response -> standbyRejections.getAndDecrement() > 0
+        ? response.toBuilder().setError(overloaded).build() : response;
+    relay.rewriteResponse = response -> response.getId() != 0 ? response.toBuilder().setError(overloaded).build() : response;
+    renew();
+    awaitKeepAlive(second);
+  }
+
+  @Test
   void silentStandbyDoesNotPreventAReconnect() throws Exception {
     lockWithStandby();
     second.hidden = response -> true;

@@ -1,0 +1,98 @@
+package io.github.conchlock.conch;
+
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.conchlock.conch.internal.api.Request;
+import java.io.IOException;
+import java.time.Duration;
+import org.junit.jupiter.api.Test;
+
+/** When a holder that has lost its lock lets the next holder start. */
+class ConfirmationTest extends ClusterFixture {
+  private static final LockOptions LONG_DELAY = LockOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
+
+  private static void breakAndAwaitInterrupt(Lease lease) {
+    breakLock(lease);
+    assertThrows(InterruptedException.class, ClusterFixture::block);
+  }
+
+  @Test
+  void exceptionAfterALossKeepsThePlaceForTheLockDelay() throws Exception {
+    long began = Clock.now();
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_TTL, lease -> {
+      breakAndAwaitInterrupt(lease);
+      throw new IOException("a library has wrapped the interrupt");
+    }));
+    conch.close();
+    other.lock(name).close();
+    long waitedMillis = Clock.now() - began;
+    assertTrue(waitedMillis >= ClaimSpec.DEFAULT_LOCK_DELAY_MILLIS, "the work had " + waitedMillis + " ms to stop");
+  }
+
+  @Test
+  void lossIsThrownBeforeTheLockDelayEnds() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_DELAY, lease -> {
+      breakLock(lease);
+      block();
+    }));
+    assertFalse(isFree(name));
+  }
+
+  @Test
+  void normalReturnConfirmsAtOnce() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_DELAY, ConfirmationTest::breakAndAwaitInterrupt));
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void explicitReleaseConfirmsAtOnce() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_DELAY, lease -> {
+      try (lease) {
+        breakLock(lease);
+        block();
+      }
+    }));
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void innerLockOfInterruptedWorkIsKeptToo() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name + "outer", LONG_DELAY, outer -> conch.withLock(name, LONG_DELAY, inner -> {
+      breakLock(outer);
+      block();
+    })));
+    assertFalse(isFree(name));
+  }
+
+  @Test
+  void jobThatThrowsAfterALossKeepsItsPlace() {
+    JobOptions options = JobOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
+    assertCode("CLAIM_BROKEN", () -> conch.once(name, Schedule.every(Duration.ofDays(366)), options, (lease, run) -> {
+      breakLock(lease);
+      block();
+    }));
+    assertFalse(isFree(name));
+  }
+
+  @Test
+  void shutdownIsNoLoss() {
+    assertCode("CLOSED", () -> conch.withLock(name, LONG_DELAY, lease -> {
+      conch.close();
+      block();
+    }));
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void stopIsConfirmedAfterAnOutageOfAnyLength() throws Exception {
+    Lease lease = conch.lock(name, LockOptions.builder().ttl(Duration.ofSeconds(1)).lockDelay(Duration.ZERO).build());
+    relay.refusing = true;
+    relay.cut();
+    lease.claim.finished.get();
+    assertCode("SESSION_OVER", lease::close);
+    relay.refusing = false;
+    TestNode.await(() -> relay.requests.stream().anyMatch(Request::hasRelease));
+  }
+}
