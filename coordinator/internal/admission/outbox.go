@@ -37,15 +37,16 @@ type Outbox struct {
 	wake     chan struct{} // has an element when there is something to write
 
 	mu                sync.Mutex
-	tenant            string        // the tenant to which counted is charged
-	budgetedBytes     int           // bytes that are counted in budget
-	urgent, data      responseQueue // data is empty unless prioritizes is set
-	prioritizes       bool
-	bytes             int        // total size of the responses that are queued or being written
-	bytesBeingWritten int        // the part of bytes that is being written
-	ended             *api.Error // why the stream ends; nil while responses can be added
-	overflowed        bool       // the stream ended because the client did not read
-	watchesPaused     bool       // HasSpace has returned false, and Written has not reported free space since
+	tenant            string         // the tenant to which counted is charged
+	budgetedBytes     int            // bytes that are counted in budget
+	urgent, data      responseQueue  // data is empty before PrioritizeSessions
+	queuedEvents      map[uint64]int // the number of each watch's responses in data; nil before PrioritizeSessions
+	dataWasPassed     bool           // the last frame had nothing from data, although data was waiting
+	bytes             int            // total size of the responses that are queued or being written
+	bytesBeingWritten int            // the part of bytes that is being written
+	ended             *api.Error     // why the stream ends; nil while responses can be added
+	overflowed        bool           // the stream ended because the client did not read
+	watchesPaused     bool           // HasSpace has returned false, and Written has not reported free space since
 }
 
 // NewOutbox returns an outbox for up to limit bytes, which it charges to the tenant that tenantOf names.
@@ -59,7 +60,7 @@ func NewOutbox(limit int, budget *ResponseBudget, tenantOf func() string) *Outbo
 func (o *Outbox) PrioritizeSessions() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.prioritizes = true
+	o.queuedEvents = map[uint64]int{}
 }
 
 // maxUrgentResultBytes is the size up to which the result of a read does not wait behind data. Clients probe a node with such reads.
@@ -73,10 +74,21 @@ func (o *Outbox) isDataLocked(r *api.Response, size int) bool {
 	case *api.Response_Range, *api.Response_Txn, *api.Response_ListLocks, *api.Response_ListElections, *api.Response_ListSessions,
 		*api.Response_LockHistory, *api.Response_ElectionHistory, *api.Response_Audit:
 		return size > maxUrgentResultBytes
-	case nil: // The error that ends a watch follows the watch's events.
-		return len(o.data.responses) > 0
+	case nil: // The error that ends a watch follows the watch's events. Any other error may concern a session.
+		return o.queuedEvents[r.Id] > 0
 	}
 	return false
+}
+
+// countEventsLocked updates queuedEvents for a response that enters or leaves the data queue.
+func (o *Outbox) countEventsLocked(r *api.Response, delta int) {
+	if r.GetWatch() == nil {
+		return
+	}
+	o.queuedEvents[r.Id] += delta
+	if o.queuedEvents[r.Id] == 0 {
+		delete(o.queuedEvents, r.Id)
+	}
 }
 
 // updateBudgetLocked reports the unwritten bytes to the budget, rounded down to a multiple of SmallResponse.
@@ -116,8 +128,9 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 		o.updateBudgetLocked()
 		return true
 	}
-	if o.prioritizes && o.isDataLocked(r, size) {
+	if o.queuedEvents != nil && o.isDataLocked(r, size) {
 		o.data.push(r, size)
+		o.countEventsLocked(r, 1)
 	} else {
 		o.urgent.push(r, size)
 	}
@@ -169,8 +182,16 @@ func (o *Outbox) Close() {
 func (o *Outbox) Take(into []*api.Response) (list []*api.Response, ended *api.Error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	list, size := o.urgent.take(into, 0, targetFrameBytes)
+	list, size := into, 0
+	if !o.dataWasPassed || len(o.data.responses) == 0 { // Otherwise a busy link would never carry a large response.
+		list, size = o.urgent.take(list, size, targetFrameBytes)
+	}
+	firstData := len(list)
 	list, size = o.data.take(list, size, targetDataFrameBytes)
+	for _, r := range list[firstData:] {
+		o.countEventsLocked(r, -1)
+	}
+	o.dataWasPassed = len(list) == firstData && len(o.data.responses) > 0
 	o.bytesBeingWritten = size
 	if size == 0 {
 		return list, o.ended

@@ -55,11 +55,12 @@ func TestMessagesAboutSessionsOvertakeDataInTheirOwnOrder(t *testing.T) {
 		{Id: 1, Result: &api.Response_Range{Range: large}},
 		{Id: 2, Result: &api.Response_Watch{Watch: &api.WatchResponse{}}},
 		{Id: 2, Error: &api.Error{Code: api.Code_PERMISSION_DENIED}},
+		{Id: 4, Error: &api.Error{Code: api.Code_LIMIT_REACHED}}, // The events of a session follow the error of its attachment.
 		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{}}},
 		{Id: 3, Result: &api.Response_Range{Range: &api.RangeResponse{}}},
 		{Result: &api.Response_Alive{Alive: &api.Alive{}}},
 	}
-	for prioritizes, want := range map[bool][]int{false: {0, 1, 2, 3, 4, 5}, true: {3, 4, 5, 0, 1, 2}} {
+	for prioritizes, want := range map[bool][]int{false: {0, 1, 2, 3, 4, 5, 6}, true: {3, 4, 5, 6, 0, 1, 2}} {
 		o := NewOutbox(8<<20, new(ResponseBudget), func() string { return "me" })
 		if prioritizes {
 			o.PrioritizeSessions()
@@ -78,5 +79,22 @@ func TestMessagesAboutSessionsOvertakeDataInTheirOwnOrder(t *testing.T) {
 		if !slices.Equal(order, want) {
 			t.Errorf("with priorities %t, the responses leave in the order %v, want %v", prioritizes, order, want)
 		}
+	}
+}
+
+func TestLargeResponseLeavesAlthoughSmallOnesKeepComing(t *testing.T) {
+	o := NewOutbox(8<<20, new(ResponseBudget), func() string { return "me" })
+	o.PrioritizeSessions()
+	value := &api.KeyValue{Value: make([]byte, 1<<20)}
+	large := &api.Response{Id: 1, Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{value}}}}
+	o.Add(large)
+	var sent []*api.Response
+	for range 2 {
+		o.Add(&api.Response{Result: &api.Response_Alive{Alive: &api.Alive{}}})
+		sent, _ = o.Take(sent)
+		o.Written()
+	}
+	if !slices.Contains(sent, large) {
+		t.Errorf("two frames have %d small responses, want the large response too", len(sent))
 	}
 }
