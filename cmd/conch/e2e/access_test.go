@@ -60,7 +60,7 @@ func (n secureNode) newURL(args ...string) string {
 	return "CONCH_URL=" + n.on("a", append([]string{"access"}, args...)...)
 }
 
-var suggestedAccess = regexp.MustCompile(`only this role, run (conch access [^;]+);`)
+var suggestedAccess = regexp.MustCompile(`only this role, run (conch [^;]+);`)
 
 func TestAccessGivesPrintedURLItsRoleAndOtherURLsNothing(t *testing.T) {
 	t.Parallel()
@@ -133,8 +133,28 @@ func TestLeakedTokenOrURLCanBeRevokedAsItWasFound(t *testing.T) {
 
 	n.on("a", "cells", "create", "far", "--out", "far.token")
 	url := n.newURL("--cell", "far", "team/app")
-	n.expect(asNodeOwner, "echo "+url+" | conch auth credential revoke", 0, "is revoked")
+	n.expect(asNodeOwner, "echo '("+url+").' | conch auth credential revoke", 0, "is revoked")
 	n.expect(url, "conch auth whoami", 1, "")
+}
+
+func TestSuggestedCommandsStayInSelectedCell(t *testing.T) {
+	t.Parallel()
+	n := startSecureNode(t)
+	n.on("a", "cells", "create", "far", "--out", "far.token")
+	administrator, reader := n.newURL("--cell", "far", "ann", "--role", "admin"), n.newURL("--cell", "far", "x/a", "--role", "reader")
+	grants := n.on("a", "auth", "grant", "ls")
+	n.expect(reader, "conch kv put y/key value", 1, "may not write")
+	n.expect(asNodeOwner, n.adviceFor(administrator, "x/a"), 0, "has the role")
+	n.expect(reader, "conch kv put y/key value", 0, "")
+
+	refusal := n.expect(asNodeOwner, "conch access x/a --cell far --role client --hosts a.example", 1, "")
+	n.expect(asNodeOwner, suggestedAccess.FindStringSubmatch(refusal)[1], 0, "@a.example/far")
+	n.newURL("--cell", "far", "x/b", "--role", "reader")
+	_, grant, _ := strings.Cut(n.expect(asNodeOwner, "conch access x/b --cell far --role admin", 1, ""), "all its credentials, run ")
+	n.expect(asNodeOwner, grant, 0, "x/b has the role admin under x")
+	if after := n.on("a", "auth", "grant", "ls"); after != grants {
+		t.Errorf("the grants of the default cell have changed from\n%s\nto\n%s", grants, after)
+	}
 }
 
 // adviceFor returns the commands that conch auth report suggests for an identity.

@@ -74,11 +74,11 @@ func (r *accessRequest) newGrant(p policy, holders credentialHolders) (*admin.Ro
 	switch {
 	case slices.ContainsFunc(own, func(g admin.RoleGrant) bool { return !p.covers([]admin.RoleGrant{wanted}, g) }):
 		return nil, r.refuse(p, holders, wanted, "every URL of %s has %s, which is more than you ask for",
-			describeRoles(own), "for another URL with all of that", shellcmd.Format("conch access %s", r.identity))
+			describeRoles(own), "for another URL with all of that", shellcmd.Format("conch access %s", r.identity)+r.urlFlags())
 	case inUse && !p.covers(permanent, wanted):
 		return nil, r.refuse(p, holders, wanted, "%s already has a credential, which would also get %s without an end",
 			describeRoles([]admin.RoleGrant{wanted}), "to give the role to all its credentials",
-			shellcmd.Format("conch auth grant add %s %s", wanted.Role, r.identity)+r.flagsFor(wanted))
+			shellcmd.Format("conch auth grant add %s %s", wanted.Role, r.identity)+pathFlag(wanted)+r.lifetimeFlag())
 	case inUse || slices.ContainsFunc(own, func(g admin.RoleGrant) bool { return isSameGrant(g, wanted) }):
 		return nil, nil // Granting a role again would remove its expiry.
 	}
@@ -120,18 +120,29 @@ func (r *accessRequest) refuse(p policy, holders credentialHolders, wanted admin
 	}
 	return fmt.Errorf("%s, so nothing was changed; for a URL with only this role, run %s; %s, run %s",
 		fmt.Sprintf(cause, report.Escape(r.identity), roles),
-		shellcmd.Format("conch access %s --role=%s", name, wanted.Role)+r.flagsFor(wanted), purpose, command)
+		r.inCell(shellcmd.Format("conch access %s --role=%s", name, wanted.Role))+pathFlag(wanted)+r.urlFlags(), purpose, r.inCell(command))
 }
 
-// flagsFor returns the end of a suggested command, with the path of a grant and the request's lifetime.
-func (r *accessRequest) flagsFor(g admin.RoleGrant) (flags string) {
+// pathFlag, lifetimeFlag and urlFlags repeat the user's settings at the end of a suggested command.
+func pathFlag(g admin.RoleGrant) string {
 	if path, ok := strings.CutPrefix(g.Names, "under "); ok {
-		flags = " --under " + shellcmd.Quote(path)
+		return " --under " + shellcmd.Quote(path)
 	}
-	if r.lifetime != 0 {
-		flags += " --lifetime " + shellcmd.Quote(report.ExactDuration(r.lifetime))
+	return ""
+}
+
+func (r *accessRequest) lifetimeFlag() string {
+	if r.lifetime == 0 {
+		return ""
 	}
-	return flags
+	return " --lifetime " + shellcmd.Quote(report.ExactDuration(r.lifetime))
+}
+
+func (r *accessRequest) urlFlags() string {
+	if len(r.hosts) == 0 {
+		return r.lifetimeFlag()
+	}
+	return r.lifetimeFlag() + " --hosts " + shellcmd.Quote(strings.Join(r.hosts, ","))
 }
 
 // describeRoles names the roles of grants.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/jobrecord"
@@ -15,6 +16,7 @@ import (
 // adviser writes the advice of conch auth report. Administrators paste that advice, and any client can cause a denial, so the suggested
 // commands allow nothing outside the names of the denied requests.
 type adviser struct {
+	app    *app.App
 	policy // also has the roles that earlier advice in the report creates
 }
 
@@ -91,7 +93,8 @@ func (a *adviser) grantCommands(identity string, rules []rbac.Rule) string {
 	for _, r := range withoutImplied(rules) {
 		define += " " + shellcmd.Quote(r.String())
 	}
-	return define + " && " + shellcmd.Format("conch auth grant add %s %s", role, identity)
+	grant := shellcmd.Format("conch auth grant add %s %s", role, identity)
+	return app.InSelectedCell(a.app, define) + " && " + app.InSelectedCell(a.app, grant)
 }
 
 // withoutImplied removes each rule that one of the other rules implies.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,7 +83,8 @@ func findLeakedToken(text string) (id, cell string, err error) {
 		return "", "", app.UsageErrorf("the input has no access token: pass a token's ID as an argument, or the token or its URL on " +
 			"standard input; for a JWT, use conch auth revocation add")
 	}
-	u, _ := clusterurl.Parse(urlWithToken.FindString(text)) // A token without a URL belongs to the selected cell.
+	url := strings.TrimRight(urlWithToken.FindString(text), ".,;:!?)}`*\\")
+	u, _ := clusterurl.Parse(url) // A token without a URL belongs to the selected cell.
 	return id, u.Cell, nil
 }
 
