@@ -913,6 +913,34 @@ const jitter = (ms) => (ms * (1 + Math.random())) / 2;
 /** Returns the pause after a number of failures in a row. Clients that fail together retry at different times. @param {number} failures */
 const retryPauseMs = (failures) => jitter(Math.min(minRetryPauseMs * failures, maxRetryPauseMs));
 
+// Shared memory in which the callers note the grants that they have taken. A message for each grant would wake the worker each time.
+
+const slotCount = 1024;
+
+/** The IDs of holds, each in the slot that the ID selects. The callers' thread writes, and the engine reads. */
+class TakenGrants {
+  /** @type {number[]} */
+  #owners = Array(slotCount).fill(0); // the whole IDs, because a slot has only 32 bits
+
+  /** @param {Int32Array} [slots] Of the other thread's instance. */
+  constructor(slots = new Int32Array(new SharedArrayBuffer(slotCount * Int32Array.BYTES_PER_ELEMENT))) {
+    this.slots = slots;
+  }
+
+  /** Notes an ID, unless a hold that is still open has its slot. @param {number} id @param {{ has(id: number): boolean }} openIDs */
+  tryAdd(id, openIDs) {
+    if (openIDs.has(this.#owners[id % slotCount])) return false;
+    this.#owners[id % slotCount] = id;
+    Atomics.store(this.slots, id % slotCount, id);
+    return true;
+  }
+
+  /** @param {number} id */
+  has(id) {
+    return Atomics.load(this.slots, id % slotCount) === (id | 0);
+  }
+}
+
 // How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons.
 
 /** The reason with which a holder closes a session that it has lost, or given up. */
@@ -3253,8 +3281,6 @@ class Session extends Task {
   /** The names of the granted locks. @type {string[]} */
   names = [];
   token = 0;
-  /** The caller's code has got the grant. */
-  isTaken = false;
 
   #command;
   #waitDeadline;
@@ -3274,6 +3300,7 @@ class Session extends Task {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the grant was sent to the caller
+  #isReportedTaken = false;
   #hasMissedRenewal = false;
   #outageWarningAt = -Infinity; // before which a candidate does not warn again
   #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
@@ -3307,6 +3334,11 @@ class Session extends Task {
     return this.#endedAt !== Infinity;
   }
 
+  /** Reports whether the caller's code has got the grant. */
+  get isTaken() {
+    return this.#isReportedTaken || Boolean(this.engine.host.takenGrants?.has(this.id));
+  }
+
   /** Reports whether the caller's work holds the lock. */
   get isInUse() {
     return this.isTaken && !this.#hasEnded;
@@ -3324,7 +3356,7 @@ class Session extends Task {
   }
 
   onTaken() {
-    this.isTaken = true;
+    this.#isReportedTaken = true;
     if (this.#hasMissedRenewal) this.engine.run(() => this.engine.renewals.renewBy(this, this.renewedAt + this.ttlMs / 3));
   }
 
@@ -3608,8 +3640,8 @@ class Session extends Task {
     this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
     const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
     const takeBy = deadline - Math.min(this.ttlMs / 10, (this.deadline - time) / 2); // leaves time for a keep-alive
-    const grant = { session: this.sessionID, token, names: this.names, term, predecessor, conflictToken };
-    this.emit("granted", { ...grant, deadline, takeBy, maxHoldDeadline });
+    const session = this.sessionID;
+    this.emit("granted", { session, token, names: this.names, term, predecessor, conflictToken, deadline, takeBy, maxHoldDeadline });
     dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
   }
 
@@ -3876,8 +3908,12 @@ class Host {
   /** @type {Int32Array | undefined} */
   #exitDone; // on which the callers' thread waits while the process exits
 
-  /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
-  constructor(post, { labels, pauseCause }) {
+  /**
+   * @param {(events: Event[]) => void} post
+   * @param {{ labels: Record<string, string>, pauseCause: string, takenSlots?: Int32Array }} callers
+   */
+  constructor(post, { labels, pauseCause, takenSlots }) {
+    this.takenGrants = takenSlots && new TakenGrants(takenSlots);
     this.#post = post;
     this.labels = labels;
     this.pauseCause = pauseCause;
@@ -4060,6 +4096,34 @@ function checkLabels(name, labels) {
   }
 }
 
+// Shared memory in which the callers note the grants that they have taken. A message for each grant would wake the worker each time.
+
+const slotCount = 1024;
+
+/** The IDs of holds, each in the slot that the ID selects. The callers' thread writes, and the engine reads. */
+class TakenGrants {
+  /** @type {number[]} */
+  #owners = Array(slotCount).fill(0); // the whole IDs, because a slot has only 32 bits
+
+  /** @param {Int32Array} [slots] Of the other thread's instance. */
+  constructor(slots = new Int32Array(new SharedArrayBuffer(slotCount * Int32Array.BYTES_PER_ELEMENT))) {
+    this.slots = slots;
+  }
+
+  /** Notes an ID, unless a hold that is still open has its slot. @param {number} id @param {{ has(id: number): boolean }} openIDs */
+  tryAdd(id, openIDs) {
+    if (openIDs.has(this.#owners[id % slotCount])) return false;
+    this.#owners[id % slotCount] = id;
+    Atomics.store(this.slots, id % slotCount, id);
+    return true;
+  }
+
+  /** @param {number} id */
+  has(id) {
+    return Atomics.load(this.slots, id % slotCount) === (id | 0);
+  }
+}
+
 // Pauses and cancellation.
 
 
@@ -4159,6 +4223,8 @@ class EngineThread {
   #send; // undefined until the engine is ready
   /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
   #handle; // keeps the process alive; undefined while no engine runs
+  /** @type {TakenGrants | undefined} */
+  #takenGrants;
   #retained = 0;
   #lastID = 0;
   /** @type {Map<number, (event: any) => void>} */
@@ -4212,9 +4278,12 @@ class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
-  /** Says at once that the caller has taken a grant, because its function may block before a batch is sent. @param {number} id */
-  reportTaken(id) {
-    this.#send?.(id);
+  /**
+   * Says at once that the caller has taken a grant, because its function may block before a batch is sent.
+   * @param {number} id @param {boolean} isUrgent The session may need a keep-alive before the engine looks at it again.
+   */
+  reportTaken(id, isUrgent) {
+    if (isUrgent || !this.#takenGrants?.tryAdd(id, this.#listeners)) this.#send?.(id);
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */
@@ -4285,7 +4354,8 @@ class EngineThread {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
     const env = { ...process.env, NODE_OPTIONS: "" };
-    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause };
+    const takenGrants = new TakenGrants();
+    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause, takenSlots: takenGrants.slots };
     const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#onWorkerEnd(cause);
@@ -4294,6 +4364,7 @@ class EngineThread {
     this.#worker = worker;
     this.#handle = worker;
     this.#port = port1;
+    this.#takenGrants = takenGrants;
     if (!this.#retained) worker.unref();
     process.on("exit", this.#onExit);
   }
@@ -4325,6 +4396,7 @@ class EngineThread {
     this.#port?.close();
     this.#worker = undefined;
     this.#port = undefined;
+    this.#takenGrants = undefined;
     this.#send = undefined;
     this.#handle = undefined;
   }
@@ -4644,6 +4716,7 @@ class Hold {
   released = false;
 
   #id;
+  #ttlMs;
   #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
@@ -4676,6 +4749,7 @@ class Hold {
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
+    this.#ttlMs = ttlMs;
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
@@ -4739,7 +4813,8 @@ class Hold {
   /** Takes the grant for the caller. */
   take() {
     this.wasUsed = true;
-    this.core.thread.reportTaken(this.#id);
+    // The engine looks at a session six times in each TTL, and renews it before less than 0.57 of the TTL remains.
+    this.core.thread.reportTaken(this.#id, this.#deadline - now() < 0.75 * this.#ttlMs);
   }
 
   remainingMs() {
@@ -4773,6 +4848,7 @@ class Hold {
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
+    if (!this.#controller && !this.isLost) return;
     this.#context.runInAsyncScope(() => {
       this.#controller?.abort(this.reason);
       if (this.isLost) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");

@@ -65,6 +65,7 @@ export class Hold {
   released = false;
 
   #id;
+  #ttlMs;
   #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
@@ -97,6 +98,7 @@ export class Hold {
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
+    this.#ttlMs = ttlMs;
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
@@ -160,7 +162,8 @@ export class Hold {
   /** Takes the grant for the caller. */
   take() {
     this.wasUsed = true;
-    this.core.thread.reportTaken(this.#id);
+    // The engine looks at a session six times in each TTL, and renews it before less than 0.57 of the TTL remains.
+    this.core.thread.reportTaken(this.#id, this.#deadline - now() < 0.75 * this.#ttlMs);
   }
 
   remainingMs() {
@@ -194,6 +197,7 @@ export class Hold {
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
     this.#decided.resolve();
+    if (!this.#controller && !this.isLost) return;
     this.#context.runInAsyncScope(() => {
       this.#controller?.abort(this.reason);
       if (this.isLost) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");

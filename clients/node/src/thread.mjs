@@ -15,6 +15,7 @@ import { now } from "./clock.mjs";
 import { engineText } from "./engine-text.mjs";
 import { messageOf } from "./errors.mjs";
 import { processLabels } from "./labels.mjs";
+import { TakenGrants } from "./taken-grants.mjs";
 import { nextTurn } from "./timing.mjs";
 
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
@@ -53,6 +54,8 @@ export class EngineThread {
   #send; // undefined until the engine is ready
   /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
   #handle; // keeps the process alive; undefined while no engine runs
+  /** @type {TakenGrants | undefined} */
+  #takenGrants;
   #retained = 0;
   #lastID = 0;
   /** @type {Map<number, (event: any) => void>} */
@@ -106,9 +109,12 @@ export class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
-  /** Says at once that the caller has taken a grant, because its function may block before a batch is sent. @param {number} id */
-  reportTaken(id) {
-    this.#send?.(id);
+  /**
+   * Says at once that the caller has taken a grant, because its function may block before a batch is sent.
+   * @param {number} id @param {boolean} isUrgent The session may need a keep-alive before the engine looks at it again.
+   */
+  reportTaken(id, isUrgent) {
+    if (isUrgent || !this.#takenGrants?.tryAdd(id, this.#listeners)) this.#send?.(id);
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */
@@ -179,7 +185,8 @@ export class EngineThread {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
     const env = { ...process.env, NODE_OPTIONS: "" };
-    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause };
+    const takenGrants = new TakenGrants();
+    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause, takenSlots: takenGrants.slots };
     const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#onWorkerEnd(cause);
@@ -188,6 +195,7 @@ export class EngineThread {
     this.#worker = worker;
     this.#handle = worker;
     this.#port = port1;
+    this.#takenGrants = takenGrants;
     if (!this.#retained) worker.unref();
     process.on("exit", this.#onExit);
   }
@@ -219,6 +227,7 @@ export class EngineThread {
     this.#port?.close();
     this.#worker = undefined;
     this.#port = undefined;
+    this.#takenGrants = undefined;
     this.#send = undefined;
     this.#handle = undefined;
   }

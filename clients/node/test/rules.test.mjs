@@ -127,6 +127,14 @@ describe("a blocked event loop", { concurrency: true }, () => {
     assert(renewalsOf(node, session) >= 2);
   });
 
+  test("keeps more grants than the shared memory has slots", async (t) => {
+    const { node } = await start(t);
+    const count = 1_100;
+    const take = `(_, i) => client.lock("job/" + i, { ttlMs: 15_000 })`;
+    await runProgram(node, `await Promise.all(Array.from({ length: ${count} }, ${take})); block(7_000);`);
+    assert.equal(new Set(node.sent("keepAlive").flatMap(({ sessions }) => sessions.map((each) => each.session))).size, count);
+  });
+
   test("causes one warning after a minute, if a lock is held", () => {
     const warnings = [];
     const watchdog = new Watchdog(() => {}, (message) => warnings.push(message));

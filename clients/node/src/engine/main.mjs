@@ -3,6 +3,7 @@
 import { writeSync } from "node:fs";
 import { setInterval } from "node:timers";
 import { now, suspensionErrorMs } from "../clock.mjs";
+import { TakenGrants } from "../taken-grants.mjs";
 import { Closing } from "./closing.mjs";
 import { Engine } from "./engine.mjs";
 import { Session, holdIsOver } from "./session.mjs";
@@ -44,8 +45,12 @@ export class Host {
   /** @type {Int32Array | undefined} */
   #exitDone; // on which the callers' thread waits while the process exits
 
-  /** @param {(events: Event[]) => void} post @param {{ labels: Record<string, string>, pauseCause: string }} callers */
-  constructor(post, { labels, pauseCause }) {
+  /**
+   * @param {(events: Event[]) => void} post
+   * @param {{ labels: Record<string, string>, pauseCause: string, takenSlots?: Int32Array }} callers
+   */
+  constructor(post, { labels, pauseCause, takenSlots }) {
+    this.takenGrants = takenSlots && new TakenGrants(takenSlots);
     this.#post = post;
     this.labels = labels;
     this.pauseCause = pauseCause;

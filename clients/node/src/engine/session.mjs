@@ -40,8 +40,6 @@ export class Session extends Task {
   /** The names of the granted locks. @type {string[]} */
   names = [];
   token = 0;
-  /** The caller's code has got the grant. */
-  isTaken = false;
 
   #command;
   #waitDeadline;
@@ -61,6 +59,7 @@ export class Session extends Task {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the grant was sent to the caller
+  #isReportedTaken = false;
   #hasMissedRenewal = false;
   #outageWarningAt = -Infinity; // before which a candidate does not warn again
   #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
@@ -94,6 +93,11 @@ export class Session extends Task {
     return this.#endedAt !== Infinity;
   }
 
+  /** Reports whether the caller's code has got the grant. */
+  get isTaken() {
+    return this.#isReportedTaken || Boolean(this.engine.host.takenGrants?.has(this.id));
+  }
+
   /** Reports whether the caller's work holds the lock. */
   get isInUse() {
     return this.isTaken && !this.#hasEnded;
@@ -111,7 +115,7 @@ export class Session extends Task {
   }
 
   onTaken() {
-    this.isTaken = true;
+    this.#isReportedTaken = true;
     if (this.#hasMissedRenewal) this.engine.run(() => this.engine.renewals.renewBy(this, this.renewedAt + this.ttlMs / 3));
   }
 
@@ -395,8 +399,8 @@ export class Session extends Task {
     this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
     const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
     const takeBy = deadline - Math.min(this.ttlMs / 10, (this.deadline - time) / 2); // leaves time for a keep-alive
-    const grant = { session: this.sessionID, token, names: this.names, term, predecessor, conflictToken };
-    this.emit("granted", { ...grant, deadline, takeBy, maxHoldDeadline });
+    const session = this.sessionID;
+    this.emit("granted", { session, token, names: this.names, term, predecessor, conflictToken, deadline, takeBy, maxHoldDeadline });
     dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
   }
 
