@@ -4188,7 +4188,7 @@ function nextTurn() {
 
 
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
-const maxTurnMs = 20; // for which callers may go from one response to the next without a turn of the event loop
+const maxTurnMs = 50; // for which callers may go from one response to the next without a turn of the event loop
 const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
 
 const exitTimeoutMs = 1_000; // for which an exiting process waits for its withdrawals and releases

@@ -19,8 +19,8 @@ test("callers that work between their calls let the event loop turn, also under 
       setInterval(() => (steps = 0), 1).unref();
       for (const name of ["setTimeout", "setImmediate"]) globalThis[name] = timers[name] = () => {};
       const work = async (lock, index) => {
-        for (let i = 0; i < 10 + index; i++) {
-          block(25);
+        for (let i = 0; i < 4 + index; i++) {
+          block(55);
           longest = Math.max(longest, ++steps);
           lock.check();
           await ${call};
