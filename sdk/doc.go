@@ -77,8 +77,9 @@
 //     read, and with every write. Stop working if [Lock.Done] is closed.
 //  3. Call [Lock.Unlock] once the work has stopped, also after a loss.
 //
-// An election is an exclusive lock that clients can observe, and whose leader has a value. [Session.Campaign] returns a [Leadership],
-// which has the same guarantees as a [Lock].
+// An election has one leader, which has a value and which clients can observe. [Session.Campaign] returns a [Leadership], which has the
+// same guarantees as a [Lock]. A lock and an election of one name do not exclude each other, so a lock request fails with [ErrInvalid]
+// if another process leads an election of that name.
 //
 // These combinations of lock options are rejected with [ErrInvalid]:
 //

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
@@ -141,8 +144,9 @@ func writeReport(context.Context, sdk.Token) error { return nil }
 
 // Lead runs a singleton worker.
 func ExampleClient_Lead() {
-	ctx := context.Background() // in a real program, canceled at shutdown
-	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}})
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"127.0.0.1:7654"}, ConnectOnFirstUse: true})
 	if err != nil {
 		log.Fatal(err)
 	}

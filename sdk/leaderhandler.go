@@ -19,8 +19,10 @@ type LeaderHandler struct {
 //
 // The lock delay ([Leadership.Delay]) then is the load balancer's time to notice the end of a leadership, so the delay
 // also follows Resign, and EndDelay does not shorten it. With a lock delay, Resign returns immediately, and the client
-// resigns when the delay is over. The campaign carries that delay itself, so a crashed leader is replaced after the session's TTL and
-// lock delay, and then that delay again. [Leadership.Transfer] still elects the next leader immediately.
+// resigns when the delay is over. After a loss, the client confirms its stop once the work has stopped and the delay has passed.
+//
+// The campaign carries the delay itself, so a crashed leader is replaced after the session's TTL and lock delay, and then that delay
+// again. [Leadership.Transfer] still elects the next leader immediately.
 func WithLeaderHandler(h *LeaderHandler) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.handler = h })
 }

@@ -77,10 +77,19 @@ func (l *Leadership) finishStepDown(ctx context.Context) (steppedDown bool, err 
 	c.mu.Lock()
 	r := l.resignation
 	c.mu.Unlock()
-	if r == nil || l.drains {
-		return r != nil, nil
+	if r == nil {
+		return false, nil
 	}
 	r.reportStopped()
+	if l.drains {
+		go func() { // This goroutine ends with the session, at the latest.
+			<-r.done
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			l.reportStoppedLocked() // The session may have ended before the resignation.
+		}()
+		return true, nil
+	}
 	err = r.wait(ctx, "resign", l.Name())
 	if err == nil {
 		l.confirmAfterLoss(ctx) // The session may have ended before the resignation.

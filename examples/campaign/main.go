@@ -101,6 +101,7 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	cfg.Name, cfg.SessionTTL = name, ttl
+	cfg.ConnectOnFirstUse = true // a member starts even while the cluster is down
 	if *endpoints != "" {
 		cfg.Endpoints = splitEndpoints(*endpoints)
 	}

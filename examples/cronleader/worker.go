@@ -79,6 +79,7 @@ func (w *worker) setUpCoordination(ctx context.Context) (
 		return nil, nil, nil, err
 	}
 	cfg.Name, cfg.SessionTTL = "cronleader "+w.name, w.ttl
+	cfg.ConnectOnFirstUse = true // start even while the cluster is down
 	if len(w.endpoints) > 0 {
 		cfg.Endpoints = w.endpoints
 	}

@@ -38,6 +38,7 @@ func main() {
 		log.Fatal(err)
 	}
 	cfg.Name = *name
+	cfg.ConnectOnFirstUse = true // start even while the cluster is down
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	w.client, err = sdk.Dial(ctx, cfg)

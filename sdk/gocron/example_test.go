@@ -13,7 +13,9 @@ import (
 
 // Any number of processes can run this code, and one of them sends the report at 09:00.
 func ExampleElector() {
-	client, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: []string{"127.0.0.1:7654"}, SessionTTL: 5 * time.Second})
+	client, err := sdk.Dial(context.Background(), sdk.Config{
+		Endpoints: []string{"127.0.0.1:7654"}, SessionTTL: 5 * time.Second, ConnectOnFirstUse: true,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -70,7 +70,7 @@ func (l *Locker) Lock(ctx context.Context, key string) (_ gocron.Lock, err error
 	if err != nil {
 		return nil, err
 	}
-	lock, err := s.TryLock(ctx, l.prefix+key)
+	lock, err := s.TryLock(ctx, l.prefix+key, sdk.BesideLeader())
 	if errors.Is(err, sdk.ErrHeld) {
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
 	}
