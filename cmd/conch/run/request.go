@@ -27,6 +27,7 @@ type Request struct {
 	WaitFlag         string // the flag that has set Wait, if that flag is not --wait
 	Try              bool
 	IsWaitExplicit   bool // the user has set Try or Wait, which conch once chooses by itself
+	WaitsForCluster  bool // a candidate retries if the cluster is down at its start
 	ConflictExitCode int  // exit code if the lock is held or the wait times out
 
 	TTL             time.Duration

@@ -147,7 +147,7 @@ func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 	switch {
 	case ctx.Err() != nil: // The wait has ended.
 	case err != nil:
-		a.warnf("%s: waiting for the cluster: %s", p.request.Description, describeTimeout(err))
+		p.warnOfOutage(err)
 	case s.Err() != nil: // The session, and with it the queue position, was lost meanwhile.
 		return false
 	case o.outerKind != "":
@@ -155,8 +155,10 @@ func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 	case o.description == "":
 		return false
 	case o.position == 0:
+		p.hasReportedWait.Store(true)
 		a.printf("waiting in a long queue: %s%s", o.description, p.waitNote)
 	default:
+		p.hasReportedWait.Store(true)
 		a.printf("waiting, %s in line: %s%s", report.Ordinal(o.position), o.description, p.waitNote)
 	}
 	return true

@@ -20,8 +20,8 @@ const (
 	waitTimeoutSlack = 2 * time.Second
 	// minRequeueMessageInterval is the shortest time between two messages about a lost queue position.
 	minRequeueMessageInterval = time.Minute
-	// credentialWarningInterval is how often a waiter says that its credential is rejected, which the cluster cannot report.
-	credentialWarningInterval = 30 * time.Second
+	// outageWarningInterval is how often a waiter says that its credential is rejected, and a candidate that it cannot reach the cluster.
+	outageWarningInterval = 30 * time.Second
 )
 
 // waiter queues for a lock or leadership. It owns the client, the session, and the signals that end the wait or the command. If
@@ -36,9 +36,11 @@ type waiter struct {
 	precondition func(context.Context, *sdk.Client) error
 	// healthTimeout is how long the health check that precedes a request may take, in addition to --timeout. It is 0 without one.
 	healthTimeout time.Duration
+	isCandidate   bool // the request is a campaign
 
 	waitNote            string      // appended to the wait status, which is then printed early
 	statusTimer         *time.Timer // fires when the next message about the wait is due
+	hasReportedWait     atomic.Bool // a message has said that the request waits
 	interruptedBySignal atomic.Bool // a signal asked conch to exit, so the cleanup uses a short timeout
 
 	unconfirmed     *sdk.UnconfirmedError // the latest cancellation that was still pending when its request failed; may be nil
@@ -127,23 +129,35 @@ func acquireWithRetry[T any](
 	}
 }
 
-// connect connects to the cluster and opens the first session, within --timeout.
+// connect connects to the cluster and opens the first session.
 func (p *waiter) connect(ctx context.Context) error {
 	if c, _ := p.clientAndSession(); c != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.program.Timeout)
-	defer cancel()
-	c, err := p.program.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	p.mu.Lock()
-	p.client = c
-	p.mu.Unlock()
+	return p.request.reachCluster(ctx, p.program, p.openFirstSession, p.warnOfOutage)
+}
+
+// warnOfOutage says that the request waits for the cluster.
+func (p *waiter) warnOfOutage(err error) {
+	p.hasReportedWait.Store(true)
+	p.program.warnf("%s: waiting for the cluster: %s", p.request.Description, describeTimeout(err))
+}
+
+// openFirstSession is one attempt of connect. Only the attempt that creates the client sends the first claim, because the client
+// repeats an abandoned request with a claim until the cluster responds.
+func (p *waiter) openFirstSession(ctx context.Context) (err error) {
 	var opts []sdk.SessionOption
-	if p.firstClaim != nil {
-		opts = append(opts, p.firstClaim)
+	c, _ := p.clientAndSession()
+	if c == nil {
+		if c, err = p.program.Connect(ctx); err != nil {
+			return err
+		}
+		p.mu.Lock()
+		p.client = c
+		p.mu.Unlock()
+		if p.firstClaim != nil {
+			opts = append(opts, p.firstClaim)
+		}
 	}
 	var checking sync.WaitGroup
 	var checkErr error
@@ -155,10 +169,11 @@ func (p *waiter) connect(ctx context.Context) error {
 	return cmp.Or(err, checkErr)
 }
 
-// awaitSession is ensureSession with a repeated warning while the client cannot connect because of its credential.
+// awaitSession is ensureSession with a repeated warning while the client cannot connect because of its credential. A
+// candidate warns of any outage.
 func (p *waiter) awaitSession(ctx context.Context) (*sdk.Session, error) {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, credentialWarningInterval)
+		attempt, cancel := context.WithTimeout(ctx, outageWarningInterval)
 		s, err := p.ensureSession(attempt)
 		hasTimedOut := err != nil && attempt.Err() != nil && ctx.Err() == nil
 		cancel()
@@ -167,6 +182,8 @@ func (p *waiter) awaitSession(ctx context.Context) (*sdk.Session, error) {
 		}
 		if errors.Is(err, sdk.ErrUnauthenticated) {
 			p.program.warnf("%s: waiting for a valid credential: %s", p.request.Description, describeTimeout(err))
+		} else if p.isCandidate {
+			p.warnOfOutage(err)
 		}
 	}
 }

@@ -33,7 +33,8 @@ lost, conch stops CMD, campaigns again, and restarts CMD when it is re-elected. 
 a SIGTERM, conch does not campaign again: it exits with code 70 if the leadership is lost.
 
 A candidate waits for as long as it takes, unless --wait or --try is set. Unlike in conch lock, --timeout
-does not limit that wait, so that a standby never gives up by accident.
+does not limit that wait, so that a standby never gives up by accident. A candidate also waits for a
+cluster that is down at its start, unless --wait, --try, --once or --timeout is set.
 
 When CMD exits, conch resigns and returns the exit code of CMD (128+n if signal n killed it).
 
@@ -92,6 +93,7 @@ stop its work.`,
 			r.Name, r.Cmd = args[0], args[1:]
 			r.Description = "leadership of " + r.Name
 			r.resolveTryAndWait(a.Cmd)
+			r.WaitsForCluster = !r.HasWait && !r.Try && !r.Once && !app.IsFlagSet(a.Cmd, "timeout")
 			if err := r.check(); err != nil {
 				return err
 			}
