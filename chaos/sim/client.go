@@ -328,7 +328,7 @@ func (c *client) handleKeepAliveAck(n uint64) {
 	c.w.witness.lifetimes.recordAck(c.session, c.deadline)
 	if c.attached == c.stream {
 		c.trustedDeadline = c.deadline
-	} else if c.stream != nil && !c.idle && c.w.degraded == nil {
+	} else if c.stream != nil && !c.idle {
 		c.attachSession()
 	}
 }
