@@ -46,6 +46,8 @@ func RegressionSeeds() []RegressionSeed {
 			"the simulation's own: it could not damage a segment that was shorter than a header"},
 		{"26 clients=1 length=45.001s work=ailing programs=today",
 			"several nodes began with a transaction that takes long at the same moment, and a session of half a second was lost"},
+		{"2 work=ailing",
+			"the simulation's own: a node was charged for a delete when it prepared the transaction, and again when it applied it, and a session of half a second was lost"},
 		{"123 length=50.069s work=shared programs=today faults=9,11,14",
 			"what a node's clock had shown a second ago counted as what it shows now, so the cell's clock was late, and a period had no run"},
 		{"1798278048874 length=19.76209375s faults=0,1,2,3,5,6,10,15,16,17,18,19,20,21,22,23,25,27,29,34,35,38,39",
