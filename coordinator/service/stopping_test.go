@@ -21,7 +21,8 @@ func TestGrantNamesTheHolderOfTheOtherKindIfTheCallerMayObserveIt(t *testing.T) 
 	}
 	session := send("open_session", &api.OpenSessionRequest{TtlMs: 10_000, Nonce: []byte("0123456789abcdef")}).GetOpenSession().GetSession()
 	acquire := func(sequence uint64, name string) *api.AcquireResponse {
-		return send("acquire", &api.AcquireRequest{Session: session, Sequence: sequence, Items: []*api.ClaimItem{{Name: name}}}).GetAcquire()
+		items := []*api.ClaimItem{{Name: name}}
+		return send("acquire", &api.AcquireRequest{Session: session, Sequence: sequence, Items: items}).GetAcquire()
 	}
 	campaign := func(sequence uint64, name string) *api.CampaignResponse {
 		return send("campaign", &api.CampaignRequest{Session: session, Sequence: sequence, Name: name}).GetCampaign()

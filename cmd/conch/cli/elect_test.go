@@ -151,8 +151,8 @@ func TestElectReportsEachFailureWithItsExitCodeAndMessage(t *testing.T) {
 			"y --aging 2m -- true", 1, "aging",
 		},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
-		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set CONCH_URL, --endpoints or CONCH_ENDPOINTS"},
-		{"no session", makeLeaderless, "x -- true", 69, "no leader"},
+		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x --once -- true", 69, "set CONCH_URL, --endpoints or CONCH_ENDPOINTS"},
+		{"no session", makeLeaderless, "x --timeout 5s -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {

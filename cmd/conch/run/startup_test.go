@@ -35,7 +35,8 @@ func TestCandidateWaitsForClusterThatStartsAfterIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			(&electRun{waiter: p, election: &Candidacy{Name: "x"}}).reportElected(l)
-			if got := said.String(); strings.Count(got, "waiting for the cluster") != 3 || !strings.Contains(got, "elected as the leader of x") {
+			got := said.String()
+			if strings.Count(got, "waiting for the cluster") != 3 || !strings.Contains(got, "elected as the leader of x") {
 				t.Errorf("the messages are %q, want three warnings, and then the election", got)
 			}
 		})

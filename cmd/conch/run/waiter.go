@@ -149,7 +149,8 @@ func (p *waiter) openFirstSession(ctx context.Context) (err error) {
 	var opts []sdk.SessionOption
 	c, _ := p.clientAndSession()
 	if c == nil {
-		if c, err = p.program.Connect(ctx); err != nil {
+		c, err = p.program.Connect(ctx)
+		if err != nil {
 			return err
 		}
 		p.mu.Lock()
