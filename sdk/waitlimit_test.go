@@ -3,6 +3,8 @@ package sdk
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,6 +102,22 @@ func TestDoDoesNotQueueAgainAfterOperatorEndsSession(t *testing.T) {
 		wantError(t, "Do", err, ErrSessionEnded)
 		wantEqual(t, "a waiter's error matches ErrLost", errors.Is(err, ErrLost), false)
 	})
+}
+
+func TestDoWarnsWhileItsCredentialIsRejected(t *testing.T) {
+	var logged strings.Builder
+	configure := func(cfg *Config) {
+		cfg.Endpoints, cfg.Slog = []string{subjectNode}, slog.New(slog.NewTextHandler(&logged, nil))
+	}
+	withFakeCell(t, configure, func(t *testing.T, f *fakeCell, c *Client) {
+		defer occupy(t, f, "Do").client.Close()
+		time.AfterFunc(time.Second, func() {
+			f.withLock(func() { f.credential = "another" })
+			f.breakConnections(subjectNode)
+		})
+		wantError(t, "Do", c.Do(t.Context(), "job", doNothing, WithWait(80*time.Second)), ErrUnauthenticated)
+	})
+	wantEqual(t, "warnings", strings.Count(logged.String(), "waiting for a valid credential"), 2)
 }
 
 func TestLossOfEnclosingGrantEndsInnerWait(t *testing.T) {
