@@ -12042,6 +12042,7 @@ type StatusResponse struct {
 	// client-ca and leader-changes. Each has a `text`. Like `job_warnings`, they do not fail the health check.
 	ConfigWarnings      []*Look `protobuf:"bytes,180,rep,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`
 	RecentLeaderChanges uint32  `protobuf:"varint,181,opt,name=recent_leader_changes,json=recentLeaderChanges,proto3" json:"recent_leader_changes,omitempty"` // the Raft leaders that the responding node has seen elected in the last 10 minutes, up to 100
+	ClusterKey          string  `protobuf:"bytes,191,opt,name=cluster_key,json=clusterKey,proto3" json:"cluster_key,omitempty"`                               // the key for cluster URLs, from the responding node's current secret; empty without a secret
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -12347,6 +12348,13 @@ func (x *StatusResponse) GetRecentLeaderChanges() uint32 {
 		return x.RecentLeaderChanges
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetClusterKey() string {
+	if x != nil {
+		return x.ClusterKey
+	}
+	return ""
 }
 
 // Configure changes only the non-zero settings.
@@ -16955,7 +16963,7 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"NodeDamage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xc2\v\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xe4\v\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -17003,7 +17011,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x13zookeeper_addresses\x18Z \x01(\tR\x12zookeeperAddresses\x12>\n" +
 	"\x0ecritical_zones\x18\xaa\x01 \x03(\v2\x16.conch.v1.CriticalZoneR\rcriticalZones\x128\n" +
 	"\x0fconfig_warnings\x18\xb4\x01 \x03(\v2\x0e.conch.v1.LookR\x0econfigWarnings\x123\n" +
-	"\x15recent_leader_changes\x18\xb5\x01 \x01(\rR\x13recentLeaderChanges\"\xaf\x02\n" +
+	"\x15recent_leader_changes\x18\xb5\x01 \x01(\rR\x13recentLeaderChanges\x12 \n" +
+	"\vcluster_key\x18\xbf\x01 \x01(\tR\n" +
+	"clusterKey\"\xaf\x02\n" +
 	"\x10ConfigureRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1f\n" +
 	"\vquota_bytes\x18\x02 \x01(\x04R\n" +

@@ -31,6 +31,7 @@ type cellSettings struct {
 	AdvertiseClient, AdvertisePeer, Frontends string
 	FS                                        disk.FS
 	ClientTLS                                 func() *tls.Config
+	ClusterKey                                string
 	AdminBySocket                             bool
 	IssuerKeySources                          map[string]func(context.Context) ([]byte, error)
 	Limits                                    machine.Limits

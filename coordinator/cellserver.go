@@ -137,6 +137,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Self:           raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
 		Endpoint:       cfg.AdvertiseClient,
 		Exposed:        cfg.exposedAddress,
+		ClusterKey:     cfg.ClusterKey,
 		Version:        cfg.Version,
 		Settings:       cfg.Settings,
 		FrontendCells:  cfg.Frontends,

@@ -86,7 +86,7 @@ func TestDialSucceedsOnlyIfClientAndServerTLSSettingsMatch(t *testing.T) {
 		{name: "plain"},
 		{name: "tls", server: server, client: &tls.Config{RootCAs: pool}},
 		{name: "unknown authority", server: server, client: &tls.Config{RootCAs: x509.NewCertPool()}, want: "authority: set --cacert"},
-		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "remove --cacert"},
+		{name: "tls to a plain port", client: &tls.Config{RootCAs: pool}, want: "set CONCH_ENDPOINTS"},
 		{name: "plain to a tls port", server: server, want: "if the node uses TLS, set CONCH_URL"},
 		{name: "wrong name", server: server, client: &tls.Config{RootCAs: pool, ServerName: "other"}, want: "that the certificate names"},
 	} {

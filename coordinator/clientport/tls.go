@@ -38,6 +38,9 @@ func (l *Listener) secure(c *Conn) error {
 		Conn: c.Conn, HasLeft: func() bool { return c.closed.Load() || peerClosed(c.raw) },
 		AdmitStandby: func() error { return l.admitStandby(c) },
 	}, l.cfg.TLS())
+	if isPlainHTTP(err) {
+		rejectPlainHTTP(c.raw)
+	}
 	c.Conn = secured
 	c.initSender()
 	return err

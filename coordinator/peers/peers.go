@@ -20,6 +20,7 @@ type Config struct {
 	Self          raftnode.AdvertisedAddress // this node's ID, name, peer address and start count
 	Endpoint      string                     // the address of this node's client port
 	Exposed       string                     // the client address, if other machines can reach it and that deserves a warning
+	ClusterKey    string                     // the key for cluster URLs; empty without a cluster secret
 	Version       string                     // the version of this binary
 	Settings      store.Settings             // the cell's initial settings
 	FrontendCells string                     // the enabled frontends; see [api.NodeStatus]

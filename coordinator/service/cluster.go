@@ -98,6 +98,7 @@ func RedactStatus(all *api.StatusResponse) *api.StatusResponse {
 		Node:               all.Node,
 		Level:              all.Level,
 		Rights:             all.Rights,
+		ClusterKey:         all.ClusterKey,
 		CompactedRevision:  all.CompactedRevision,
 		QuotaBytes:         all.QuotaBytes,
 		HistoryAgeMs:       all.HistoryAgeMs,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/clusterurl"
+	"github.com/conch-lock/conch/internal/wire"
 )
 
 // httpStagger is how long a readiness check may take before the next node is tried in parallel.
@@ -33,18 +34,16 @@ type Node struct {
 	Target
 	URL url.URL // has no path
 
+	tls       *tls.Config // as in HTTPConfig
 	transport *http.Transport
 	ready     bool
 }
 
 // NewNode returns a node that is not connected yet.
 func (c HTTPConfig) NewNode(target Target) *Node {
-	n := &Node{Target: target, URL: url.URL{Scheme: "http", Host: target.Endpoint}}
-	if c.TLS != nil {
-		n.URL.Scheme = "https"
-	}
+	n := &Node{Target: target, URL: url.URL{Scheme: "http", Host: target.Endpoint}, tls: c.TLS}
 	n.transport = &http.Transport{
-		TLSClientConfig: c.TLS, DisableCompression: true, ExpectContinueTimeout: 5 * time.Second,
+		DisableCompression: true, ExpectContinueTimeout: 5 * time.Second,
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			if c.Dial != nil {
 				return c.Dial(ctx, target.Address)
@@ -52,17 +51,26 @@ func (c HTTPConfig) NewNode(target Target) *Node {
 			return new(net.Dialer).DialContext(ctx, network, target.Address)
 		},
 	}
+	if c.TLS != nil {
+		n.URL.Scheme, n.transport.TLSClientConfig = "https", clusterurl.ForEndpoint(c.TLS, target.Endpoint)
+	}
 	return n
 }
 
 // RoundTrip implements [http.RoundTripper].
 func (n *Node) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := n.transport.RoundTrip(r)
-	if clusterurl.IsWrongKey(n.transport.TLSClientConfig, err) {
-		err = clusterurl.ErrWrongKey
+	if clusterurl.IsWrongKey(n.tls, err) {
+		return nil, clusterurl.ErrWrongKey
+	}
+	if err == nil && resp.Status == wire.StatusHTTPSRequired {
+		_ = resp.Body.Close()
+		return nil, errNeedsTLS
 	}
 	return resp, err
 }
+
+var errNeedsTLS = errors.New("the node uses TLS: set CONCH_URL to a URL from conch access, or --cacert or CONCH_CACERT")
 
 // Close closes the node's idle connections.
 func (n *Node) Close() { n.transport.CloseIdleConnections() }

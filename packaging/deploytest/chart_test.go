@@ -71,6 +71,10 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 			backupContainer + ".env[CONCH_URL].valueFrom.secretKeyRef.name=access", "!" + backupContainer + ".env[CONCH_ENDPOINTS]",
 			"!" + backupPod + ".spec.volumes[credential]", "!" + backupPod + ".spec.volumes[cluster-secret]",
 		},
+		"secretName=mine,tls.secretName=cert": {chartContainer + ".env[CONCH_CERT]", "!" + chartContainer + ".env[CONCH_CACERT]"},
+		"secretName=mine,tls.secretName=cert,backup.every=1h,backup.secretName=access": {
+			backupContainer + ".env[CONCH_URL].valueFrom.secretKeyRef.name=access", backupPod + ".spec.volumes[ca].secret.optional=true",
+		},
 		"tls.secretName=cert": {
 			chartContainer + ".env[CONCH_ADVERTISE_PEER].value=$(CONCH_NAME).locks-nodes.$(NAMESPACE).svc:7754",
 			chartContainer + ".livenessProbe.httpGet.scheme=HTTPS", chartPod + ".spec.volumes[node-certificate].secret.secretName=cert",

@@ -41,6 +41,7 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 		ShortOfMemory:      s.GetShortOfMemory(),
 		Rights:             rightsModeOf(s.GetRights()),
 		Exposed:            s.GetExposed(),
+		ClusterKey:         s.GetClusterKey(),
 		Own:                s.GetOwn(),
 		AnonymousSessions:  int(s.GetAnonymousSessions()),
 		HistoryMillis:      int64(s.GetHistoryAgeMs()),

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
@@ -28,7 +29,8 @@ type Files struct {
 	RootCAs   File
 	// ClientCAs is the CA file that verifies client certificates. If it is set, the server requests a certificate from clients.
 	ClientCAs File
-	// Issued is the certificate from a cluster secret, or nil. It is used unless Cert is set, and its CA is trusted beside RootCAs.
+	// Issued is the certificate from a cluster secret, or nil. Its CA is trusted beside RootCAs. If Cert is set too, only
+	// clients with a cluster key get this certificate.
 	Issued *Issued
 	// ForPeers is true if nodes present the certificate to each other.
 	ForPeers bool
@@ -168,12 +170,6 @@ func (s *Set) read() (*loadedFiles, error) {
 			return nil, err
 		}
 	}
-	if s.files.Issued != nil {
-		if err := c.addIssued(s.files.Issued); err != nil {
-			return nil, err
-		}
-	}
-	c.server.RootCAs = c.client.RootCAs // A server verifies nothing with them, but watches the expiry of its own chain.
 	if s.files.ClientCAs.Path != "" {
 		c.clientCAs, c.server.ClientCAs, err = s.files.ClientCAs.readCertPool()
 		if err != nil {
@@ -182,6 +178,12 @@ func (s *Set) read() (*loadedFiles, error) {
 		c.server.ClientAuth = tls.RequestClientCert
 		c.parsedClientCAs = parseCertificates(c.clientCAs)
 	}
+	if s.files.Issued != nil {
+		if err := c.addIssued(s.files.Issued); err != nil {
+			return nil, err
+		}
+	}
+	c.server.RootCAs = c.client.RootCAs // A server verifies nothing with them, but watches the expiry of its own chain.
 	c.peer = &tls.Config{
 		MinVersion: tls.VersionTLS12, Certificates: c.server.Certificates,
 		ClientCAs: c.client.RootCAs, ClientAuth: tls.RequireAndVerifyClientCert,
@@ -189,16 +191,28 @@ func (s *Set) read() (*loadedFiles, error) {
 	return c, nil
 }
 
-// addIssued trusts the CA of a cluster secret, and uses the secret's certificate if the files have none.
+// addIssued trusts the CA of a cluster secret, and uses the secret's certificate. If the files have a certificate, the secret's
+// certificate serves only clients with a cluster key. The server's other settings must be complete, because addIssued copies them.
 func (c *loadedFiles) addIssued(issued *Issued) error {
 	c.client.RootCAs = cmp.Or(c.client.RootCAs, x509.NewCertPool())
 	c.client.RootCAs.AppendCertsFromPEM(issued.CA)
-	if c.cert != nil {
+	pair, err := tls.X509KeyPair(issued.Chain, issued.Key)
+	if err != nil {
+		return err
+	}
+	if c.cert == nil {
+		c.client.Certificates, c.server.Certificates = []tls.Certificate{pair}, []tls.Certificate{pair}
 		return nil
 	}
-	pair, err := tls.X509KeyPair(issued.Chain, issued.Key)
-	c.client.Certificates, c.server.Certificates = []tls.Certificate{pair}, []tls.Certificate{pair}
-	return err
+	forKey := c.server.Clone()
+	forKey.Certificates = []tls.Certificate{pair}
+	c.server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if clusterurl.RequestsKeyCertificate(hello) {
+			return forKey, nil
+		}
+		return nil, nil
+	}
+	return nil
 }
 
 // readCertPool reads a file of CA certificates.

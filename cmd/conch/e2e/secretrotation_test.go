@@ -112,6 +112,7 @@ func TestClusterSecretCanBeRotatedUnderLoad(t *testing.T) {
 	first := r.cluster.Nodes()[0]
 	r.onNode(first, "status", "--check")
 	oldURL := r.onNode(first, "access", "app", "--role", "client")
+	adminURL := r.onNode(first, "access", "ann", "--role", "admin")
 	var url atomic.Value
 	url.Store(oldURL)
 	counter := newCounterDir(t)
@@ -120,7 +121,9 @@ func TestClusterSecretCanBeRotatedUnderLoad(t *testing.T) {
 
 	r.restartAll(stages[0])
 	r.restartAll(stages[1])
-	newURL := r.onNode(first, "access", "app")
+	workstation := runConch(t.Context(), "", []string{"CONCH_URL=" + adminURL}, "access", "app") // This caller has the old key.
+	must(t, workstation.err())
+	newURL := strings.TrimSpace(workstation.out)
 	url.Store(newURL)
 	r.checkLibrariesLock(oldURL)
 	r.checkLibrariesLock(newURL)

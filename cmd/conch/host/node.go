@@ -65,7 +65,10 @@ type Spec struct {
 
 // TLS holds the certificates of a node's client and peer ports. A nil set means that the port has no TLS. Ports with the same
 // certificate share one set, so that a certificate that peers would reject is not served to clients either.
-type TLS struct{ Client, Peer *certificates.Set }
+type TLS struct {
+	Client, Peer *certificates.Set
+	ClusterKey   string // the key that verifies the client port; empty without a cluster secret
+}
 
 // byPort returns the distinct certificate sets, keyed by the port name that the log shows.
 func (t TLS) byPort() map[string]*certificates.Set {
@@ -128,6 +131,7 @@ func Start(s Spec) (Node, error) {
 		Reachable:          s.Reachable,
 		CertificateError:   certificateCheck.problem,
 		CheckCertificates:  func() error { return s.TLS.firstProblem((*certificates.Set).CheckFiles) },
+		ClusterKey:         s.TLS.ClusterKey,
 		AcceptPlainClients: s.AcceptPlainClients,
 		AcceptPlainPeers:   s.AcceptPlainPeers,
 		DialPlainPeers:     s.DialPlainPeers,

@@ -17,6 +17,7 @@ minReadySeconds: 0
 secretName: ""
 tls:
   # A Secret with your own tls.crt, tls.key and ca.crt. docs/certificates.md lists the names that the certificate needs.
+  # Beside secretName, the certificate is only for browsers and other clients without a cluster key, and needs no ca.crt.
   secretName: ""
 # Allows nodes without TLS or authentication. Every client that reaches such a node can read all data and break every lock.
 insecure: false
@@ -64,7 +65,7 @@ backup:
   # An s3://BUCKET/PREFIX/ for the backups. Without it, they go to a volume of the size in storage.
   url: ""
   storage: 100Gi
-  # A Secret with the output of conch access under the key "url", or with tls.secretName, an access token under the key "token".
+  # A Secret with the output of conch access under the key "url", or with only tls.secretName, an access token under the key "token".
   # It is required once authentication is enabled.
   secretName: ""
   # Environment variables, such as the credentials for S3.

@@ -28,16 +28,13 @@ func explainHandshakeError(err error, secure *tls.Config) error {
 	const (
 		caSetting  = "--cacert or CONCH_CACERT"
 		urlSetting = clusterurl.Variable + " to a URL from conch access"
+		usePlain   = "set " + clusterurl.EndpointsVariable + " to HOST:PORT, without " + clusterurl.Variable + ", " + caSetting
 		checkPort  = "check that this is a Conch client port"
 	)
 	if clusterurl.IsWrongKey(secure, err) {
 		return clusterurl.ErrWrongKey
 	}
-	tlsSetting := caSetting
-	if clusterurl.HasKey(secure) {
-		tlsSetting = clusterurl.Variable
-	}
-	checkTLS := "if the node does not use TLS, remove " + tlsSetting + ", or else "
+	checkTLS := "if the node does not use TLS, " + usePlain + ", or else "
 	if secure == nil {
 		checkTLS = "if the node uses TLS, set " + urlSetting + ", or " + caSetting + ", or else "
 	}
@@ -48,7 +45,7 @@ func explainHandshakeError(err error, secure *tls.Config) error {
 	case drpc.ProtocolError.Has(err):
 		text = "the other side does not speak the Conch protocol: " + checkTLS + checkPort
 	case errors.As(err, new(tls.RecordHeaderError)):
-		text = "the other side does not use TLS: remove " + tlsSetting + ", or " + checkPort
+		text = "the other side does not use TLS: " + usePlain + ", or " + checkPort
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		text = "TLS handshake failed: certificate signed by unknown authority: set " + caSetting +
 			" to this cluster's CA certificate, or " + urlSetting

@@ -16,6 +16,7 @@ import (
 	"storj.io/drpc/drpcerr"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/wire"
 )
 
@@ -99,10 +100,7 @@ func Handshake(ctx context.Context, raw net.Conn, endpoint string, cfg Handshake
 
 func handshake(ctx context.Context, raw net.Conn, endpoint string, cfg HandshakeConfig) (*Link, error) {
 	if cfg.TLS != nil {
-		conf := cfg.TLS.Clone()
-		if conf.ServerName == "" {
-			conf.ServerName, _, _ = net.SplitHostPort(endpoint)
-		}
+		conf := clusterurl.ForEndpoint(cfg.TLS, endpoint)
 		if cfg.Standby {
 			conf.NextProtos = slices.Concat(conf.NextProtos, []string{"http/1.1", wire.StandbyProtocol})
 		}

@@ -40,11 +40,10 @@ func LocalClusterSecret(a *App) (*certificates.Secret, error) {
 	return ReadClusterSecret(a, a.Cmd, NodeSettings(a, a.Cmd)(config.KeySecretFile))
 }
 
-// trustLocalSecret makes the command verify the nodes with the key of the local node's secret, if this user may read that secret and
-// the node's client port has no certificate of its own.
+// trustLocalSecret makes the command verify the nodes with the key of the local node's secret, if this user may read that secret.
 func trustLocalSecret(a *App, cmd *cobra.Command) {
 	setting := NodeSettings(a, cmd)
-	if setting(config.KeyDataDir) == "" || setting("cert") != "" || IsOnCommandLine(cmd, "cacert") {
+	if setting(config.KeyDataDir) == "" || IsOnCommandLine(cmd, "cacert") {
 		return
 	}
 	if secret, _ := ReadClusterSecret(a, cmd, setting(config.KeySecretFile)); secret != nil { // conch serve reports a bad secret

@@ -16,7 +16,7 @@ import (
 func handleNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 	g := &a.Global
 	dataDir, _ := a.Getenv("CONCH_DATA_DIR")
-	if dataDir == "" || g.Cert == "" || g.CACert == "" || IsOnCommandLine(cmd, "cert") {
+	if dataDir == "" || g.Cert == "" || (g.CACert == "" && g.clusterKey == "") || IsOnCommandLine(cmd, "cert") {
 		return
 	}
 	files := g.certificateFiles()
@@ -41,6 +41,9 @@ func handleNodeCertificate(a *App, cmd *cobra.Command, endpoint string) {
 
 // identifiesClient reports whether a node that trusts the CAs derives an identity from a certificate.
 func identifiesClient(leaf *x509.Certificate, intermediates [][]byte, cas *x509.CertPool) bool {
+	if cas == nil {
+		return false // Verify would use the system's CAs.
+	}
 	options := x509.VerifyOptions{Roots: cas, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	for _, der := range intermediates {
 		if issuer, err := x509.ParseCertificate(der); err == nil {

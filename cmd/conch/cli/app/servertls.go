@@ -65,8 +65,8 @@ func (g *GlobalFlags) ServerTLS(node config.Serve, secret *certificates.Secret, 
 	return s, err
 }
 
-// serverTLSFromSecret gives each port its own certificate file, or else a certificate from the secret. --cert and --cacert count only
-// for the client port, because their CA may also sign for machines that are not nodes. peer has the files of the peer port.
+// serverTLSFromSecret gives each port a certificate from the secret, and its own certificate file if it has one. --cert and --cacert
+// count only for the client port, because their CA may also sign for machines that are not nodes. peer has the files of the peer port.
 func (g *GlobalFlags) serverTLSFromSecret(node config.Serve, secret *certificates.Secret, peer certificates.Files) (s host.TLS, err error) {
 	if node.PeerCert != "" && node.PeerCacert == "" {
 		return s, UsageErrorf("beside a cluster secret, --peer-cert requires --peer-cacert, because --cacert applies only to the client port: set --peer-cacert to the CA of %q on all nodes",
@@ -86,6 +86,7 @@ func (g *GlobalFlags) serverTLSFromSecret(node config.Serve, secret *certificate
 	if err != nil {
 		return s, err
 	}
+	s.ClusterKey = secret.ClusterKey()
 	s.Client, err = OpenCertificates(client)
 	return s, err
 }

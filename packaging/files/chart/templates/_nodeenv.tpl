@@ -44,7 +44,9 @@
 {{- if (.Values.tls).secretName }}
 - {name: CONCH_CERT, value: /etc/conch/tls/tls.crt}
 - {name: CONCH_KEY, value: /etc/conch/tls/tls.key}
+{{- if not .Values.secretName }}
 - {name: CONCH_CACERT, value: /etc/conch/tls/ca.crt}
+{{- end }}
 {{- end }}
 {{- if .Values.maintenance }}
 - {name: CONCH_PEER, value: "$(CONCH_NAME).{{ $domain }}:7754"} # for conch snapshot restore

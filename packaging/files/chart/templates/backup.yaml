@@ -11,6 +11,9 @@
 {{- if (.Values.tls).secretName }}
 - {name: CONCH_CACERT, value: /etc/conch/tls/ca.crt}
 {{- end }}
+{{- if and .Values.secretName .Values.backup.secretName }}{{/* A URL takes precedence over ca.crt and the token, which may then be absent. */}}
+- {name: CONCH_URL, valueFrom: {secretKeyRef: {name: {{ quote .Values.backup.secretName }}, key: url, optional: true}}}
+{{- end }}
 {{- if .Values.backup.secretName }}
 - {name: CONCH_CREDENTIAL_FILE, value: /etc/conch/credential/token}
 {{- end }}
@@ -98,7 +101,7 @@ spec:
         - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
         {{- end }}
         {{- with $tls }}
-        - {name: ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        - {name: ca, secret: {secretName: {{ quote . }}, {{ if $.Values.secretName }}optional: true, {{ end }}items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
         {{- with $tokenSecret }}
         - {name: credential, secret: {secretName: {{ quote . }}}}
