@@ -57,5 +57,9 @@ export async function pause(ms, signal, background) {
 
 /** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
 export function nextTurn() {
-  return new Promise((resolve) => new MessageChannel().port1.once("close", resolve).close());
+  return new Promise((resolve) => {
+    const { port1 } = new MessageChannel();
+    port1.once("close", resolve); // In Deno, once does not return the port.
+    port1.close();
+  });
 }
