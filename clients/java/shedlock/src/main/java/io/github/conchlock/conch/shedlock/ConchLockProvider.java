@@ -19,8 +19,9 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 
 /**
- * Keeps the locks of ShedLock in Conch, under the same names. The end of lockAtLeastFor is stored in the key NAME/shedlock-not-before.
- * A lock can be extended, and keeps its lease and its fencing token. No argument may be null, and no result is null.
+ * Keeps the locks of ShedLock in Conch, under the same names after an optional prefix. The end of lockAtLeastFor is stored in the key
+ * NAME/shedlock-not-before. A lock can be extended, and keeps its lease and its fencing token. No argument may be null, and no result
+ * is null.
  */
 public final class ConchLockProvider implements ExtensibleLockProvider {
   private static final System.Logger LOG = System.getLogger(ConchLockProvider.class.getName());
@@ -37,6 +38,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   private static final Set<String> KEY_REJECTIONS = Set.of("PERMISSION_DENIED", "LIMIT_REACHED", "NO_SPACE");
 
   private final Conch conch;
+  private final String prefix;
   private final Duration maxTtl;
   /** The thread is part of the key, so that a task that has outlived its lock never gets the token of its successor. */
   private final Map<Holder, Lease> leases = new ConcurrentHashMap<>();
@@ -61,10 +63,25 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
    * @throws IllegalArgumentException if the TTL is not between 500 ms and 24 hours
    */
   public ConchLockProvider(Conch conch, Duration ttl) {
+    this(conch, "", ttl);
+  }
+
+  /** Like {@link #ConchLockProvider(Conch)}, with a prefix for the names of all locks and keys, such as "billing/". */
+  public ConchLockProvider(Conch conch, String prefix) {
+    this(conch, prefix, MAX_TTL);
+  }
+
+  /**
+   * Like {@link #ConchLockProvider(Conch, Duration)}, with a prefix for the names of all locks and keys, such as "billing/".
+   *
+   * @throws IllegalArgumentException if the TTL is not between 500 ms and 24 hours
+   */
+  public ConchLockProvider(Conch conch, String prefix, Duration ttl) {
     if (ttl.compareTo(MIN_TTL) < 0 || ttl.compareTo(MAX_TTL) > 0) {
       throw new IllegalArgumentException("the TTL must be between 500 ms and 24 hours, got " + ttl);
     }
     this.conch = Objects.requireNonNull(conch);
+    this.prefix = Objects.requireNonNull(prefix);
     maxTtl = ttl;
   }
 
@@ -88,7 +105,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   }
 
   /**
-   * Returns the lease of a lock that the current thread has acquired, for its fencing token.
+   * Returns the lease of a lock that the current thread has acquired, for its fencing token. The name is ShedLock's, without the prefix.
    *
    * @throws IllegalStateException if the current thread runs no task with that lock, or an extension has found the lock lost
    */
@@ -104,7 +121,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   private Optional<SimpleLock> acquire(LockConfiguration configuration) {
     Duration atLeast = configuration.getLockAtLeastFor();
     boolean fitsMinimumHold = atLeast.compareTo(MAX_HOLD_AT_LEAST) <= 0;
-    NotBefore notBefore = new NotBefore(conch, configuration.getName());
+    NotBefore notBefore = new NotBefore(conch, prefix + configuration.getName());
     try {
       if (notBefore.isPending()) {
         return Optional.empty(); // A skipped run leaves no trace in the lock's history.
@@ -133,7 +150,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
     // ShedLock frees a lock at lockAtMostFor, and nothing tells a task to stop, so a lock delay would not help.
     LockOptions options = LockOptions.builder().ttl(ttl).lockDelay(Duration.ZERO).atLeast(holdAtLeast).outliveClient().allowLeader()
         .build();
-    Lease lease = conch.tryLock(configuration.getName(), options).orElse(null);
+    Lease lease = conch.tryLock(prefix + configuration.getName(), options).orElse(null);
     if (lease == null) {
       return Optional.empty();
     }

@@ -65,6 +65,16 @@ class ConchLockProviderTest {
   }
 
   @Test
+  void prefixAppliesToTheLockAndItsKey() throws Exception {
+    ConchLockProvider prefixed = new ConchLockProvider(conch, "billing/");
+    SimpleLock lock = lock(prefixed, "task", HOUR, HOUR).orElseThrow();
+    assertEquals("billing/task", prefixed.lease("task").name());
+    lock.unlock();
+    assertTrue(conch.get("billing/task/shedlock-not-before").isPresent());
+    assertTrue(lock(provider, "task", HOUR, ZERO).isPresent());
+  }
+
+  @Test
   void lockOutlastsAPausedHolderAndAClosedClient() {
     SimpleLock lock = lock(provider, "task", HOUR, ZERO).orElseThrow();
     assertTrue(provider.lease("task").remaining().compareTo(Duration.ofMinutes(50)) > 0);
