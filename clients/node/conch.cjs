@@ -167,8 +167,8 @@ const node_async_hooks = require('node:async_hooks');
 const fs = require('node:fs');
 const path = require('node:path');
 const crypto = require('node:crypto');
-const nodeTls = require('node:tls');
 const net = require('node:net');
+const nodeTls = require('node:tls');
 const os = require('node:os');
 const dns = require('node:dns');
 const timers = require('node:timers');
@@ -197,8 +197,8 @@ const util__namespace = /*#__PURE__*/_interopNamespaceDefault(util);
 const fs__namespace = /*#__PURE__*/_interopNamespaceDefault(fs);
 const path__namespace = /*#__PURE__*/_interopNamespaceDefault(path);
 const crypto__namespace = /*#__PURE__*/_interopNamespaceDefault(crypto);
-const nodeTls__namespace = /*#__PURE__*/_interopNamespaceDefault(nodeTls);
 const net__namespace = /*#__PURE__*/_interopNamespaceDefault(net);
+const nodeTls__namespace = /*#__PURE__*/_interopNamespaceDefault(nodeTls);
 const os__namespace = /*#__PURE__*/_interopNamespaceDefault(os);
 const dns__namespace = /*#__PURE__*/_interopNamespaceDefault(dns);
 const timers__namespace = /*#__PURE__*/_interopNamespaceDefault(timers);
@@ -1768,6 +1768,171 @@ class PacketReader {
 /** @param {Buffer[]} parts */
 const join = (parts) => (parts.length === 1 ? parts[0] : Buffer.concat(parts));
 
+// The URL that holds a client's settings: conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]. No error quotes it.
+
+
+/** The name in the certificate of every node. A client with a cluster key verifies it instead of the host. */
+const clusterServerName = "conch.invalid";
+
+// A CA certificate with a placeholder for its signature, which TLS does not verify in a root. internal/clusterurl explains the fields.
+const anchorTemplate =
+  "308201193081ffa003020102020101300a06082a8648ce3d04030230193117301506035504030c0e436f6e636820{id}" +
+  "3020170d3030303130313030303030305a180f39393939313233313233353935395a30193117301506035504030c0e436f6e636820{id}" +
+  "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}" +
+  "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff04040302010630110603551d0e040a0408{id}" +
+  "300a06082a8648ce3d0403020309003006020101020101";
+
+/** Returns the DER of the only CA that a client with a cluster key trusts. @param {string} key */
+function trustAnchor(key) {
+  const id = Buffer.from(key.slice(0, 8)).toString("hex");
+  return Buffer.from(anchorTemplate.replaceAll("{id}", id).replace("{key}", Buffer.from(key, "base64url").toString("hex")), "hex");
+}
+
+// The access token and the TLS options of a connection, from the settings and the files that they name.
+
+
+const maxContexts = 16;
+const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
+
+/**
+ * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
+ * @type {{ given: Record<string, any>, options: object }[]}
+ */
+let contexts = []; // most recently used first
+
+/** @param {string} label @param {Buffer} der */
+const toPem = (label, der) => \`-----BEGIN \${label}-----\\n\${der.toString("base64").replace(/.{1,64}/g, "$&\\n")}-----END \${label}-----\\n\`;
+
+/**
+ * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
+ * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
+ * @param {string} pem
+ */
+function trustIssuingCAs(pem) {
+  if (process.versions.deno) return pem;
+  return pem.replace(certificatePattern, (certificate) => {
+    const parsed = new node_crypto.X509Certificate(certificate);
+    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
+  });
+}
+
+/** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
+function tlsOptions(given) {
+  // Any two secure contexts are deeply equal, because their contents are native.
+  let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && node_util.isDeepStrictEqual(cached.given, given));
+  if (!entry) {
+    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
+    entry = { given, options: { secureContext: nodeTls__namespace.createSecureContext(options), ...options } };
+  }
+  contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
+  return entry.options;
+}
+
+/**
+ * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
+ * @returns {string[] | undefined} The same array until the program changes the CAs.
+ */
+const defaultCAs = () => /** @type {any} */ (nodeTls__namespace).getCACertificates?.();
+
+/** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
+const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\\uFEFF/, "");
+
+/** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
+class Credentials {
+  #settings;
+  /** @type {string | undefined} */
+  #token;
+  /** @type {object | undefined} */
+  #tls;
+
+  /** @param {ReturnType<typeof readSettings>} settings */
+  constructor(settings) {
+    this.#settings = settings;
+  }
+
+  /** It throws only if a file has never been usable. */
+  read() {
+    try {
+      this.#tls = this.#readTls();
+    } catch (error) {
+      if (!this.#tls) throw error;
+    }
+    try {
+      this.#token = this.#readToken() || this.#token;
+    } catch (error) {
+      if (!this.#token) throw error;
+    }
+    return { token: this.#token, tls: this.#tls };
+  }
+
+  #readToken() {
+    const { token, tokenFile } = this.#settings;
+    const text = token ?? readText(tokenFile)?.trim();
+    if (text && !/^[!-~]+$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
+    }
+    // A path under /proc can come to name a file of another program, whose contents must not leave this machine.
+    if (text && !token && !/^(conch_\\w+|e[\\w-]+\\.[\\w-]+\\.[\\w-]*)$/.test(text)) {
+      throw new ConchError("INVALID_ARGUMENT", \`\${tokenFile} contains neither an access token nor a JWT\`);
+    }
+    return text;
+  }
+
+  #readTls() {
+    const { tls, tlsFiles, clusterKey, callerCAs } = this.#settings;
+    if (!tls) return undefined;
+    const given = { ...tls };
+    for (const [option, file] of Object.entries(tlsFiles)) {
+      given[option] = readText(file);
+      if (given[option]?.includes("-----END ") === false) {
+        throw new ConchError("INVALID_ARGUMENT", \`\${file} contains no certificate or key in PEM format\`);
+      }
+    }
+    // The list lacks the CAs of --use-openssl-ca, which all threads share, so it is used only if it differs.
+    if (callerCAs && !node_util.isDeepStrictEqual(callerCAs, defaultCAs())) given.ca = callerCAs;
+    if (clusterKey) {
+      given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
+      given.servername = clusterServerName;
+      given.rejectUnauthorized ??= true; // also with NODE_TLS_REJECT_UNAUTHORIZED=0, which programs set for other servers
+    }
+    return tlsOptions(given);
+  }
+}
+
+/**
+ * Returns the options of tls.connect for a host. With a cluster key, the handshake names the host, so that a router can select the
+ * cluster, and requests the certificate from the cluster secret.
+ * @param {{ servername?: string }} tls @param {string} host @param {boolean} isStandby
+ * @returns {nodeTls.ConnectionOptions}
+ */
+function handshakeOptions(tls, host, isStandby) {
+  const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
+  const name = node_net.isIP(host) ? undefined : host.replace(/\\.$/, ""); // TLS allows no IP address, and no final dot
+  if (tls.servername !== clusterServerName) return { servername: name, ...tls, ALPNProtocols };
+  return {
+    ...tls,
+    servername: name ?? clusterServerName,
+    ALPNProtocols: [...ALPNProtocols, "conch-key"],
+    checkServerIdentity: (_, certificate) => nodeTls__namespace.checkServerIdentity(clusterServerName, certificate),
+  };
+}
+
+/** The reason why a client with a cluster key cannot verify a node. */
+const wrongClusterKey =
+  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
+  "rotated; get a new URL with conch access";
+
+/** The reason why a client with TLS cannot reach a node without TLS. */
+const plainNode =
+  "the other side does not use TLS: check the port, or set CONCH_ENDPOINTS to HOST:PORT, without CONCH_URL or CONCH_CACERT";
+
+/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
+const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
+
+/** Reports whether a handshake has failed because the other side does not use TLS. @param {any} error */
+const lacksTls = (error) => /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(error.code);
+
 // The WebSocket (RFC 6455) that carries the stream through an HTTP proxy. The boundaries of its frames mean nothing.
 
 
@@ -1921,9 +2086,8 @@ class Link {
     this.send({ id: probeID, whoAmI: {} });
     const { host, port } = address.endpoint;
     const target = { host: address.ip, port };
-    const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
     const { tls } = credentials;
-    this.#socket = tls ? nodeTls.connect({ servername: node_net.isIP(host) ? undefined : host, ...tls, ...target, ALPNProtocols }) : node_net.connect(target);
+    this.#socket = tls ? nodeTls.connect({ ...handshakeOptions(tls, host, isStandby), ...target }) : node_net.connect(target);
     this.#socket.setNoDelay(true).unref(); // callers keep the process alive while they wait
     this.#socket.on(tls ? "secureConnect" : "connect", () => owner.run(() => this.#onConnected()));
     this.#socket.on("data", (chunk) => owner.run(() => this.#onData(chunk)));
@@ -2355,149 +2519,6 @@ class Renewals {
   }
 }
 
-// The URL that holds a client's settings: conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]. No error quotes it.
-
-
-/** The name in the certificate of every node. A client with a cluster key verifies it instead of the host. */
-const clusterServerName = "conch.invalid";
-
-// A CA certificate with a placeholder for its signature, which TLS does not verify in a root. internal/clusterurl explains the fields.
-const anchorTemplate =
-  "308201193081ffa003020102020101300a06082a8648ce3d04030230193117301506035504030c0e436f6e636820{id}" +
-  "3020170d3030303130313030303030305a180f39393939313233313233353935395a30193117301506035504030c0e436f6e636820{id}" +
-  "3059301306072a8648ce3d020106082a8648ce3d03010703420004{key}" +
-  "a3363034300f0603551d130101ff040530030101ff300e0603551d0f0101ff04040302010630110603551d0e040a0408{id}" +
-  "300a06082a8648ce3d0403020309003006020101020101";
-
-/** Returns the DER of the only CA that a client with a cluster key trusts. @param {string} key */
-function trustAnchor(key) {
-  const id = Buffer.from(key.slice(0, 8)).toString("hex");
-  return Buffer.from(anchorTemplate.replaceAll("{id}", id).replace("{key}", Buffer.from(key, "base64url").toString("hex")), "hex");
-}
-
-// The access token and the TLS options of a connection, from the settings and the files that they name.
-
-
-const maxContexts = 16;
-const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
-
-/**
- * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
- * @type {{ given: Record<string, any>, options: object }[]}
- */
-let contexts = []; // most recently used first
-
-/** @param {string} label @param {Buffer} der */
-const toPem = (label, der) => \`-----BEGIN \${label}-----\\n\${der.toString("base64").replace(/.{1,64}/g, "$&\\n")}-----END \${label}-----\\n\`;
-
-/**
- * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
- * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
- * @param {string} pem
- */
-function trustIssuingCAs(pem) {
-  if (process.versions.deno) return pem;
-  return pem.replace(certificatePattern, (certificate) => {
-    const parsed = new node_crypto.X509Certificate(certificate);
-    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
-  });
-}
-
-/** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
-function tlsOptions(given) {
-  // Any two secure contexts are deeply equal, because their contents are native.
-  let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && node_util.isDeepStrictEqual(cached.given, given));
-  if (!entry) {
-    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
-    entry = { given, options: { secureContext: nodeTls__namespace.createSecureContext(options), ...options } };
-  }
-  contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
-  return entry.options;
-}
-
-/**
- * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
- * @returns {string[] | undefined} The same array until the program changes the CAs.
- */
-const defaultCAs = () => /** @type {any} */ (nodeTls__namespace).getCACertificates?.();
-
-/** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
-const readText = (file) => file && node_fs.readFileSync(file, "utf8").replace(/^\\uFEFF/, "");
-
-/** Reads credentials anew for each use. While a file is missing, empty or invalid, its last usable contents stay in effect. */
-class Credentials {
-  #settings;
-  /** @type {string | undefined} */
-  #token;
-  /** @type {object | undefined} */
-  #tls;
-
-  /** @param {ReturnType<typeof readSettings>} settings */
-  constructor(settings) {
-    this.#settings = settings;
-  }
-
-  /** It throws only if a file has never been usable. */
-  read() {
-    try {
-      this.#tls = this.#readTls();
-    } catch (error) {
-      if (!this.#tls) throw error;
-    }
-    try {
-      this.#token = this.#readToken() || this.#token;
-    } catch (error) {
-      if (!this.#token) throw error;
-    }
-    return { token: this.#token, tls: this.#tls };
-  }
-
-  #readToken() {
-    const { token, tokenFile } = this.#settings;
-    const text = token ?? readText(tokenFile)?.trim();
-    if (text && !/^[!-~]+$/.test(text)) {
-      throw new ConchError("INVALID_ARGUMENT", "the access token has characters that no token has: its file must be text in UTF-8");
-    }
-    // A path under /proc can come to name a file of another program, whose contents must not leave this machine.
-    if (text && !token && !/^(conch_\\w+|e[\\w-]+\\.[\\w-]+\\.[\\w-]*)$/.test(text)) {
-      throw new ConchError("INVALID_ARGUMENT", \`\${tokenFile} contains neither an access token nor a JWT\`);
-    }
-    return text;
-  }
-
-  #readTls() {
-    const { tls, tlsFiles, clusterKey, callerCAs } = this.#settings;
-    if (!tls) return undefined;
-    const given = { ...tls };
-    for (const [option, file] of Object.entries(tlsFiles)) {
-      given[option] = readText(file);
-      if (given[option]?.includes("-----END ") === false) {
-        throw new ConchError("INVALID_ARGUMENT", \`\${file} contains no certificate or key in PEM format\`);
-      }
-    }
-    // The list lacks the CAs of --use-openssl-ca, which all threads share, so it is used only if it differs.
-    if (callerCAs && !node_util.isDeepStrictEqual(callerCAs, defaultCAs())) given.ca = callerCAs;
-    if (clusterKey) {
-      given.ca = toPem("CERTIFICATE", trustAnchor(clusterKey));
-      given.servername = clusterServerName;
-      given.rejectUnauthorized ??= true; // also with NODE_TLS_REJECT_UNAUTHORIZED=0, which programs set for other servers
-    }
-    return tlsOptions(given);
-  }
-}
-
-/** The reason why a client with a cluster key cannot verify a node. */
-const wrongClusterKey =
-  "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
-  "rotated; get a new URL with conch access";
-
-/** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
-const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);
-
-/** Reports whether a handshake has failed because the other side does not use TLS. @param {any} error */
-const lacksTls = (error) => /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(error.code);
-
 // The addresses of nodes, as users write them.
 
 
@@ -2918,7 +2939,7 @@ class Router {
     this.#hasWrongKey ||= isWrongKey;
     const isPlain = Boolean(failure.cause && lacksTls(failure.cause));
     this.#hasTlsMismatch ||= isPlain || Boolean(failure.cause && isUnverified(failure.cause));
-    const problem = isPlain ? "the other side does not use TLS: check the port, and that the node has TLS enabled" : failure.message;
+    const problem = isPlain ? plainNode : failure.message;
     this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : problem);
     if (failure.code !== "NETWORK" && (this.#isSearching || !this.current)) this.nodeError = failure;
     if (failure.code === "CELL_ELSEWHERE") this.#addresses.redirect(failure.endpoints ?? []);
@@ -4206,7 +4227,11 @@ async function pause(ms, signal, background) {
 
 /** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
 function nextTurn() {
-  return new Promise((resolve) => new node_worker_threads.MessageChannel().port1.once("close", resolve).close());
+  return new Promise((resolve) => {
+    const { port1 } = new node_worker_threads.MessageChannel();
+    port1.once("close", resolve); // In Deno, once does not return the port.
+    port1.close();
+  });
 }
 
 // The callers' side of the engine's thread. Commands and events are plain messages, and travel in batches.

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import * as nodeTls from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import { clusterServerName, trustAnchor } from "./cluster-url.mjs";
@@ -118,10 +119,32 @@ export class Credentials {
   }
 }
 
+/**
+ * Returns the options of tls.connect for a host. With a cluster key, the handshake names the host, so that a router can select the
+ * cluster, and requests the certificate from the cluster secret.
+ * @param {{ servername?: string }} tls @param {string} host @param {boolean} isStandby
+ * @returns {nodeTls.ConnectionOptions}
+ */
+export function handshakeOptions(tls, host, isStandby) {
+  const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
+  const name = isIP(host) ? undefined : host.replace(/\.$/, ""); // TLS allows no IP address, and no final dot
+  if (tls.servername !== clusterServerName) return { servername: name, ...tls, ALPNProtocols };
+  return {
+    ...tls,
+    servername: name ?? clusterServerName,
+    ALPNProtocols: [...ALPNProtocols, "conch-key"],
+    checkServerIdentity: (_, certificate) => nodeTls.checkServerIdentity(clusterServerName, certificate),
+  };
+}
+
 /** The reason why a client with a cluster key cannot verify a node. */
 export const wrongClusterKey =
   "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, or the cluster secret was " +
   "rotated; get a new URL with conch access";
+
+/** The reason why a client with TLS cannot reach a node without TLS. */
+export const plainNode =
+  "the other side does not use TLS: check the port, or set CONCH_ENDPOINTS to HOST:PORT, without CONCH_URL or CONCH_CACERT";
 
 /** Reports whether a connection has failed at the verification of the node's certificate. @param {any} error */
 export const isUnverified = (error) => !/ALERT/.test(error.code) && /CERT|UNABLE_TO_|INVALID_(CA|PURPOSE)/.test(error.code);

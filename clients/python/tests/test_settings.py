@@ -66,7 +66,9 @@ def test_no_damaged_url_shows_its_token(settings):
 def test_the_url_overrides_the_other_variables_and_arguments_override_the_url(settings):
     got = settings(URL=f"conch://{KEY}:{TOKEN}@a,b:1/team", CREDENTIAL_FILE="missing", CACERT="missing", CELL="other")
     assert (got.endpoints, got.cell, got.credentials.token()) == (["a:7654", "b:1"], "team", TOKEN)
-    assert got.credentials.server_name("a") == "conch.invalid" and got.credentials.tls().cert_store_stats()["x509"] == 1
+    assert got.credentials.tls().verify_mode == ssl.CERT_REQUIRED and got.credentials.tls().cert_store_stats()["x509"] == 1
+    names = [got.credentials.server_name(host) for host in ("a", "a.example.", "10.0.0.1", "::1")]
+    assert names == ["a", "a.example", "conch.invalid", "conch.invalid"]
 
     context = ssl.create_default_context()
     got = settings("c:2", token="own", tls=context, cell="own")

@@ -1,8 +1,9 @@
 // One connection to a node: TCP, then optionally TLS and a WebSocket, then the stream of DRPC.
 
-import { connect as connectTcp, isIP } from "node:net";
+import { connect as connectTcp } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { now } from "../clock.mjs";
+import { handshakeOptions } from "../credentials.mjs";
 import { messageOf } from "../errors.mjs";
 import { ENUMS } from "../schema.mjs";
 import { decode, encode } from "./codec.mjs";
@@ -70,9 +71,8 @@ export class Link {
     this.send({ id: probeID, whoAmI: {} });
     const { host, port } = address.endpoint;
     const target = { host: address.ip, port };
-    const ALPNProtocols = isStandby ? ["http/1.1", "conch-standby"] : ["http/1.1"];
     const { tls } = credentials;
-    this.#socket = tls ? connectTls({ servername: isIP(host) ? undefined : host, ...tls, ...target, ALPNProtocols }) : connectTcp(target);
+    this.#socket = tls ? connectTls({ ...handshakeOptions(tls, host, isStandby), ...target }) : connectTcp(target);
     this.#socket.setNoDelay(true).unref(); // callers keep the process alive while they wait
     this.#socket.on(tls ? "secureConnect" : "connect", () => owner.run(() => this.#onConnected()));
     this.#socket.on("data", (chunk) => owner.run(() => this.#onData(chunk)));

@@ -5,7 +5,7 @@
 // 3. A client with sessions keeps one standby. Every client returns to an earlier endpoint of its list after 30 s.
 
 import { jitter, now } from "../clock.mjs";
-import { isUnverified, lacksTls, wrongClusterKey } from "../credentials.mjs";
+import { isUnverified, lacksTls, plainNode, wrongClusterKey } from "../credentials.mjs";
 import { Addresses, failureMemoryMs } from "./addresses.mjs";
 import { Authentication } from "./authentication.mjs";
 import { Link, authenticateID, helloID, probeID } from "./link.mjs";
@@ -188,7 +188,7 @@ export class Router {
     this.#hasWrongKey ||= isWrongKey;
     const isPlain = Boolean(failure.cause && lacksTls(failure.cause));
     this.#hasTlsMismatch ||= isPlain || Boolean(failure.cause && isUnverified(failure.cause));
-    const problem = isPlain ? "the other side does not use TLS: check the port, and that the node has TLS enabled" : failure.message;
+    const problem = isPlain ? plainNode : failure.message;
     this.#addresses.noteFailure(address, isWrongKey ? wrongClusterKey : problem);
     if (failure.code !== "NETWORK" && (this.#isSearching || !this.current)) this.nodeError = failure;
     if (failure.code === "CELL_ELSEWHERE") this.#addresses.redirect(failure.endpoints ?? []);

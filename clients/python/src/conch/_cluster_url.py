@@ -9,7 +9,7 @@ from typing import List, Optional
 
 from ._errors import ConchError
 
-_CLUSTER_NAME = "conch.invalid"  # a name in the certificate of every node, which a client with a cluster key verifies instead of the host
+_CLUSTER_NAME = "conch.invalid"  # the TLS server name that a client with a cluster key sends to an IP address
 _DEFAULT_PORT = 7654
 _MAX_URL_ADDRESSES = 64
 

@@ -58,8 +58,10 @@ class _Credentials:
         return self.uses_tls() or self._insecure or _is_loopback(host)
 
     def server_name(self, host: str) -> str:
-        """Return the name that the certificate of the node at a host must have."""
-        return _CLUSTER_NAME if self.cluster_key else host
+        """Return the TLS server name for a host. Without a cluster key, the node's certificate must have that name."""
+        if not self.cluster_key:
+            return host
+        return _CLUSTER_NAME if re.fullmatch(r"[\d.]+|.*:.*", host) else host.rstrip(".")  # TLS allows no IP address, and no final dot
 
     def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
         """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
@@ -110,8 +112,11 @@ class _Credentials:
             context = self._new_tls_context(authorities)
             if certificate is not None:
                 _load_certificate(context, self._path("CONCH_CERT"), None if key is None else self._path(key_variable))
+            hints = ["conch-key"] if self.cluster_key else []  # requests the certificate from the cluster secret
             if standby:  # a node gives such a handshake the lowest priority
-                context.set_alpn_protocols(["http/1.1", "conch-standby"])
+                hints.append("conch-standby")
+            if hints:
+                context.set_alpn_protocols(["http/1.1", *hints])
             if len(_tls_contexts) >= _MAX_TLS_CONTEXTS:
                 _tls_contexts.clear()
             _tls_contexts[contents] = context
@@ -122,6 +127,8 @@ class _Credentials:
         if text == "":  # ssl would take that for the system's CAs
             raise ValueError(f"{os.environ.get('CONCH_CACERT')} is empty: CONCH_CACERT must name a file with CA certificates")
         context = ssl.create_default_context(cadata=_trust_anchor(self.cluster_key) if self.cluster_key else text)
+        # ssl can check only the name that it sends, which the certificate may lack. The cluster key signs only for nodes.
+        context.check_hostname = not self.cluster_key
         # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.verify_flags |= _PARTIAL_CHAIN  # an issuing CA is trusted without its root

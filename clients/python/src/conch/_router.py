@@ -373,7 +373,7 @@ class _Router:
         if isinstance(error, ssl.SSLCertVerificationError) and self._credentials.cluster_key:
             return _WRONG_KEY
         if _lacks_tls(error) and not self._serving:
-            return "the other side does not use TLS: check the port, and that the node has TLS enabled"
+            return "the other side does not use TLS: check the port, or set CONCH_ENDPOINTS to HOST:PORT, without CONCH_URL or CONCH_CACERT"
         if isinstance(error, (ConnectionResetError, ValueError)) and self.heard == -math.inf and not self._credentials.uses_tls():
             return "connection closed: if the cluster uses TLS, set CONCH_CACERT"
         return str(error) or repr(error)

@@ -10,6 +10,7 @@ import java.util.Locale;
 import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import javax.net.ssl.SNIHostName;
 
 /**
  * The URL that conch access prints: {@code conch://[KEY][:TOKEN]@HOST[:PORT][,HOST[:PORT]...][/CELL]}. A part that the URL lacks is
@@ -18,6 +19,8 @@ import java.util.regex.Pattern;
 record ClusterUrl(String key, String token, List<Endpoint> endpoints, String cell) {
   /** A client with a cluster key verifies this name instead of the host, so any address that reaches a node works. */
   static final String SERVER_NAME = "conch.invalid";
+  /** The ALPN name that requests the certificate from the cluster secret. */
+  static final String KEY_PROTOCOL = "conch-key";
   static final String WRONG_KEY = "the cluster key in CONCH_URL does not match the node's certificate: the URL is for another cluster, "
       + "or the cluster secret was rotated; get a new URL with conch access";
 
@@ -96,6 +99,15 @@ record ClusterUrl(String key, String token, List<Endpoint> endpoints, String cel
   private static void require(boolean isValid, String cause) {
     if (!isValid) {
       throw new IllegalArgumentException(cause);
+    }
+  }
+
+  /** Returns the TLS server name that a client with a cluster key sends: the host, so that a router can select the cluster. */
+  static SNIHostName serverName(String host) {
+    try {
+      return new SNIHostName(host.matches("[0-9.]+") ? SERVER_NAME : host.replaceFirst("\\.$", ""));
+    } catch (IllegalArgumentException e) { // Java rejects an IPv6 address, and a name with an underscore.
+      return new SNIHostName(SERVER_NAME);
     }
   }
 

@@ -16,6 +16,7 @@ import java.net.Socket;
 import java.net.SocketException;
 import java.security.cert.CertificateException;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
 import java.util.Objects;
@@ -37,7 +38,7 @@ final class Connection {
   private static final long PROBE_PAUSE_MILLIS = 250;
   private static final long MAX_RETRY_AFTER_MILLIS = 1_000;
   /** A node serves the handshake of a standby last, and closes a standby first. */
-  private static final List<String> STANDBY_PROTOCOLS = List.of("http/1.1", "conch-standby");
+  private static final String STANDBY_PROTOCOL = "conch-standby";
   private static final long HELLO_ID = 1;
   private static final long PROBE_ID = 2;
   private static final String CLIENT_NAME =
@@ -45,7 +46,8 @@ final class Connection {
   /** A node closes the connection in the same way in both cases. */
   private static final String PLAIN_CLIENT_HINT = "the node closed the connection without a response: it requires TLS, which this client "
       + "does not use (set CONCH_CACERT, or call tlsFiles), or it has no free connections";
-  private static final String TLS_CLIENT_HINT = "the TLS handshake failed: check that the node has TLS enabled on this port";
+  private static final String TLS_CLIENT_HINT = "the TLS handshake failed: check that the node has TLS enabled on this port, "
+      + "or set CONCH_ENDPOINTS to HOST:PORT, without CONCH_URL or CONCH_CACERT";
 
   final Endpoint endpoint;
   final InetSocketAddress address;
@@ -190,8 +192,17 @@ final class Connection {
     SSLSocket secured = (SSLSocket) tls.getSocketFactory().createSocket(socket, name, endpoint.port(), true);
     SSLParameters parameters = secured.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
+    List<String> protocols = new ArrayList<>(List.of("http/1.1"));
     if (isStandby) {
-      parameters.setApplicationProtocols(STANDBY_PROTOCOLS.toArray(String[]::new));
+      protocols.add(STANDBY_PROTOCOL);
+    }
+    if (hasClusterKey) {
+      protocols.add(ClusterUrl.KEY_PROTOCOL);
+      // If the certificate lacks the name that was sent, Java verifies the name of the socket.
+      parameters.setServerNames(List.of(ClusterUrl.serverName(endpoint.host())));
+    }
+    if (isStandby || hasClusterKey) {
+      parameters.setApplicationProtocols(protocols.toArray(String[]::new));
     }
     secured.setSSLParameters(parameters);
     try {

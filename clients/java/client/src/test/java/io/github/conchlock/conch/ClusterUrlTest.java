@@ -30,6 +30,15 @@ class ClusterUrlTest {
   }
 
   @Test
+  void serverNameIsTheHostUnlessTlsOrJavaRejectsIt() {
+    assertEquals("locks.example", ClusterUrl.serverName("locks.example").getAsciiName());
+    assertEquals("locks.example", ClusterUrl.serverName("locks.example.").getAsciiName());
+    for (String host : new String[] {"10.0.0.1", "::1", "app_conch_1"}) {
+      assertEquals("conch.invalid", ClusterUrl.serverName(host).getAsciiName(), host);
+    }
+  }
+
+  @Test
   void parserMatchesTheSharedVectors() throws IOException {
     for (String[] valid : vectors("valid")) {
       assertEquals(new ClusterUrl(valid[2], valid[3], Endpoint.parseList(valid[4]), valid[5]), ClusterUrl.parse(valid[1], ""), valid[1]);
