@@ -16,14 +16,25 @@ type DataDirInfo struct {
 	// WasMember is true once a node has run in a cluster with this directory. It is false after a restore, and while a node waits for
 	// its cluster.
 	WasMember bool
+	// Members lists the members that the node last knew, with their peer addresses.
+	Members []raftnode.Member
+	// IsRestored is set if the data comes from a backup or another node, and this node is its only member.
+	IsRestored bool
 }
 
 // DescribeDataDir reads the data directory of a node that may be running. It changes nothing.
 func DescribeDataDir(dir string) (DataDirInfo, error) {
-	node, cells, err := raftnode.ReadOwner(disk.OS{}, dir)
+	owner, err := raftnode.ReadOwner(disk.OS{}, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return DataDirInfo{}, nil
 	}
 	members, _ := datadir.ReadMemberAddresses(disk.OS{}, dir) // only a member writes the file
-	return DataDirInfo{Node: node, Cells: append([]string{DefaultCell}, cells...), WasMember: len(members) > 0}, err
+	info := DataDirInfo{
+		Node: owner.Name, Cells: append([]string{DefaultCell}, owner.Cells...), WasMember: len(members) > 0,
+		IsRestored: owner.HasImportedData && len(members) <= 1,
+	}
+	for _, m := range members {
+		info.Members = append(info.Members, raftnode.Member{Name: m.Name, Address: m.Peer})
+	}
+	return info, err
 }

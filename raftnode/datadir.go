@@ -99,17 +99,25 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 	return d, nil
 }
 
-// ReadOwner returns the name of the node that owns a data directory, and the cells of the managed groups whose data it has. It takes
-// no lock.
-func ReadOwner(filesystem disk.FS, dir string) (node string, cells []string, err error) {
+// Owner describes the node that a data directory belongs to.
+type Owner struct {
+	Name  string
+	Cells []string // the cells of the managed groups whose data the directory has
+	// HasImportedData is set if the directory's first data came from a backup or from a leader, and not from a bootstrap.
+	HasImportedData bool
+}
+
+// ReadOwner reads the identity of a data directory. It does not lock the directory, so the node may be running.
+func ReadOwner(filesystem disk.FS, dir string) (Owner, error) {
 	d := &dataDir{fs: filesystem, path: dir}
-	owner, err := d.readIdentity()
+	identity, err := d.readIdentity()
+	owner := Owner{Name: identity.Name, HasImportedData: d.stored.Joined && len(d.stored.InitializedCells) > 0}
 	for _, x := range d.stored.Incarnations {
 		if x.Begun && !x.Condemned {
-			cells = append(cells, x.Cell)
+			owner.Cells = append(owner.Cells, x.Cell)
 		}
 	}
-	return owner.Name, cells, err
+	return owner, err
 }
 
 // rejoinHint tells the operator how to add a removed node again.

@@ -164,6 +164,9 @@ func (h *Host) Asked(group GroupID, from Asker, b []byte) ([]byte, error) {
 		a = h.handleInvite(g, from, q.Invite)
 	case g.replicaOpen.Load():
 		a = g.membershipResponse(from.Node, from.Directory, q.Name)
+		if q.WantsAddresses && a.Stage == stageMember {
+			a.MemberAddresses = h.memberAddresses(g.id)
+		}
 		if q.Join && a.Stage == stageMember && a.SenderStatus != senderIsMember && h.cfg.AsksToJoin != nil {
 			a.RejectReason = h.handleJoinRequest(g, from, q)
 		}

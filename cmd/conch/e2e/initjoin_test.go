@@ -123,7 +123,7 @@ func TestOneSecretAndOneURLLastThroughGrowthReplacementAndRestore(t *testing.T) 
 	killA()
 	killB()
 	killD()
-	f.on("e", "snapshot", "restore", "backup", "--data-dir", "e/data", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
+	f.on("d", "snapshot", "restore", "backup", "--data-dir", "e/data", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
 	for i, machine := range []string{"e", "f", "g"} {
 		f.start("join", machine, fmt.Sprint("n", i+1), secret, hosts...)
 	}
@@ -140,7 +140,7 @@ func TestInitAndJoinNeverTakeOverOrSplitACluster(t *testing.T) {
 	f.checkRefused("run conch join with that cluster's secret", "init", "b", "n2", "", hosts...)
 	f.checkRefused("has another cluster secret", "join", "b", "n2", certificates.NewSecret(), hosts...)
 	f.checkRefused("the cluster secret is missing", "join", "b", "n2", "", hosts...)
-	f.checkRefused("list the hosts in the same order", "join", "b", "n1", secret, hosts[1], hosts[0])
+	f.checkRefused("--name n2 n1=127.0.0.2 n2=127.0.0.3", "join", "b", "n1", secret, hosts[1], hosts[0])
 	if _, err := os.Stat(filepath.Join(f.dir, "b")); err == nil {
 		t.Error("a refused command has created its directory")
 	}

@@ -12,7 +12,8 @@ import (
 const commonHelp = `
 
 List all hosts of the cluster, in the same order on every machine. The nodes are named n1, n2 and so
-on, unless you write NAME=HOST. Repeating the command is safe.
+on, unless you write NAME=HOST. The command refuses to take the name of a running member, or to start a
+second cluster beside one that it can reach. Repeating it is safe, and keeps your changes to the settings.
 
 The command writes /etc/conch/secret and /etc/conch.toml, and starts the systemd service of the package,
 so it needs root. With --dir, it needs neither: it keeps all files in DIR, and runs the node in the
@@ -61,15 +62,18 @@ func newCommand(o options, c *cobra.Command) *cobra.Command {
 
 // run takes the steps in the package comment.
 func (o *options) run(ctx context.Context, a *app.App, args []string) error {
+	m, err := openMachine(a, o.dir)
+	if err != nil {
+		return err
+	}
+	if !app.IsFlagSet(a.Cmd, "ports") {
+		o.ports = m.earlierPorts()
+	}
 	list, err := parseHosts(args, o.ports)
 	if err != nil {
 		return err
 	}
 	if err := list.findSelf(ctx, o.name); err != nil {
-		return err
-	}
-	m, err := openMachine(a, o.dir)
-	if err != nil {
 		return err
 	}
 	if err := m.checkOwner(list.self.name); err != nil {
@@ -86,15 +90,20 @@ func (o *options) run(ctx context.Context, a *app.App, args []string) error {
 	if err != nil {
 		return err
 	}
-	changed, err := m.write(list, secret)
+	settings := m.chooseSettings(list, others)
+	changed, err := m.write(settings, secret)
 	if err != nil {
 		return err
 	}
 	if secret.isNew {
 		announceSecret(a, secret, m.secretFile)
 	}
+	if secret.replacesSaved {
+		a.NotifyAlways("replaced the cluster secret, so URLs of the earlier secret stop working; that secret is in %s",
+			m.secretFile+replacedSuffix)
+	}
 	if o.dir == "" {
-		return (&service{a: a, machine: m, hosts: list, others: others}).start(ctx, changed)
+		return (&service{a: a, machine: m, hosts: list, others: others, settings: settings}).start(ctx, changed, secret.replacesSaved)
 	}
 	return serveInForeground(ctx, a, m)
 }

@@ -121,13 +121,24 @@ func (l *hostList) initialCluster() string {
 	return strings.Join(entries, ",")
 }
 
+// hasPeer reports whether a listed host has the peer address.
+func (l *hostList) hasPeer(address string) bool {
+	return slices.ContainsFunc(l.nodes, func(n node) bool { return l.peerAddress(n.host) == address })
+}
+
 // joinCommand returns the command for the other machines.
-func (l *hostList) joinCommand() string {
+func (l *hostList) joinCommand() string { return l.command("", l.args) }
+
+// command returns conch join with the list's ports and with args. dir is the value of --dir, or "".
+func (l *hostList) command(dir string, args []string) string {
 	command := "sudo conch join"
+	if dir != "" {
+		command = shellcmd.Format("conch join --dir=%s", dir)
+	}
 	if l.clientPort != defaultClientPort || l.peerPort != defaultPeerPort {
 		command += fmt.Sprintf(" --ports %d,%d", l.clientPort, l.peerPort)
 	}
-	for _, arg := range l.args {
+	for _, arg := range args {
 		command += " " + shellcmd.Quote(arg)
 	}
 	return command

@@ -34,6 +34,8 @@ const (
 // machine is what this machine has of a node before the command changes anything.
 type machine struct {
 	configFile, secretFile, dataDir string
+	ownDir                          string // the value of --dir
+	clusterName                     string // from the variable or the settings; empty if the operator has not named the cluster
 
 	settings map[string]string // the contents of configFile; empty if the file is missing
 	data     coordinator.DataDirInfo
@@ -43,7 +45,7 @@ type machine struct {
 
 // openMachine reads the files in dir, or those of the package if dir is empty.
 func openMachine(a *app.App, dir string) (m *machine, err error) {
-	m = &machine{configFile: a.DefaultConfigFile, secretFile: packagedSecretFile, dataDir: packagedDataDir}
+	m = &machine{configFile: a.DefaultConfigFile, secretFile: packagedSecretFile, dataDir: packagedDataDir, ownDir: dir}
 	if dir == "" {
 		m.owner, err = findPackagedUser(m.configFile)
 	} else {
@@ -63,7 +65,14 @@ func openMachine(a *app.App, dir string) (m *machine, err error) {
 	}
 	m.secretFile = cmp.Or(m.settings[config.KeySecretFile], m.secretFile)
 	m.dataDir = cmp.Or(m.settings[config.KeyDataDir], m.dataDir)
+	m.clusterName = m.settings[config.KeyCluster]
+	if named, _ := a.Getenv("CONCH_CLUSTER"); dir != "" { // The packaged service does not see this command's variables.
+		m.clusterName = cmp.Or(named, m.clusterName)
+	}
 	m.data, err = coordinator.DescribeDataDir(m.dataDir)
+	if m.data.WasMember {
+		m.clusterName = cmp.Or(m.clusterName, config.DefaultClusterName)
+	}
 	return m, err
 }
 
@@ -116,28 +125,20 @@ func (m *machine) checkSecure(ctx context.Context, a *app.App) error {
 	return app.UsageErrorf("the node would be open to the network without authentication, and nothing was changed: %s", remedy)
 }
 
-// clusterName returns the name that the node's certificate must contain.
-func (m *machine) clusterName() string {
-	return cmp.Or(m.settings[config.KeyCluster], config.DefaultClusterName)
-}
-
 // write saves the secret and the node's settings, and reports whether a file has changed.
-func (m *machine) write(list *hostList, secret clusterSecret) (changed bool, err error) {
+func (m *machine) write(settings []config.Setting, secret clusterSecret) (changed bool, err error) {
 	old, err := textfile.Read(m.configFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	text, err := config.Edit(m.configFile, string(old), app.ConfigFileSchema(m.serve), []config.Setting{
-		{Key: config.KeyName, Value: list.self.name},
-		{Key: config.KeyDataDir, Value: m.dataDir},
-		{Key: config.KeySecretFile, Value: m.secretFile},
-		{Key: config.KeyListenClient, Value: list.clientAddress(list.listenHost)},
-		{Key: config.KeyListenPeer, Value: list.peerAddress(list.listenHost)},
-		{Key: config.KeyInitialCluster, Value: list.initialCluster()},
-		{Key: config.KeyRejoin, Value: len(list.nodes) > 1},
-	})
+	text, err := config.Edit(m.configFile, string(old), app.ConfigFileSchema(m.serve), settings)
 	if err != nil {
 		return false, app.UsageErrorf("%v", err)
+	}
+	if secret.replacesSaved {
+		if err := os.Rename(m.secretFile, m.secretFile+replacedSuffix); err != nil {
+			return false, fmt.Errorf("cannot keep the earlier cluster secret: %w", err)
+		}
 	}
 	if !secret.isSaved {
 		if err := m.saveSecret(secret.text); err != nil {

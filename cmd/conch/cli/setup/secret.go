@@ -24,10 +24,15 @@ type clusterSecret struct {
 	text    string
 	isSaved bool // the machine's file already has the secret
 	isNew   bool // this command has created the secret
+
+	replacesSaved bool // the machine's file has another secret, with which a restored node has started
 }
 
+// replacedSuffix ends the name of the file that keeps a replaced secret.
+const replacedSuffix = ".replaced"
+
 // chooseSecret returns the secret that the user has given, or else the machine's, or else a new one if mayCreate is set. A member
-// never changes its secret this way.
+// changes its secret this way only after a restore, where no other node could tell that the secret was mistyped.
 func (m *machine) chooseSecret(ctx context.Context, a *app.App, mayCreate bool) (clusterSecret, error) {
 	saved, err := m.readSavedSecret()
 	if err != nil {
@@ -58,6 +63,8 @@ func (m *machine) chooseSecret(ctx context.Context, a *app.App, mayCreate bool) 
 	switch {
 	case saved.isSaved && saved.ClusterKey() == given.ClusterKey():
 		return saved, nil
+	case saved.isSaved && m.data.IsRestored:
+		given.replacesSaved = true
 	case saved.isSaved && m.data.WasMember:
 		return given, app.UsageErrorf("node %s belongs to a cluster with another secret, which is in %s, and nothing was changed. "+
 			"To change that secret, see \"Rotate the cluster secret\" in the manual", m.data.Node, m.secretFile)
