@@ -203,7 +203,7 @@ func addSampleData(c *memcell.Node) {
 		&api.BreakLockResponse{}, &api.ProclaimResponse{}, &api.ResignResponse{}, &api.TransferResponse{Token: 92},
 		&api.EndSessionResponse{},
 		&api.CheckTokenResponse{CurrentToken: 91, Revision: 402}, &api.TransferLeaderResponse{Leader: "n2"},
-		&api.LockHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LockTenure{
+		&api.LockHistoryResponse{Complete: true, CompactedRevision: 100, Revision: 402, Tenures: []*api.LockTenure{
 			{
 				Name:         "backup",
 				Token:        60,
@@ -219,7 +219,7 @@ func addSampleData(c *memcell.Node) {
 			},
 			{Name: "backup", Token: 91, Session: 17, Labels: labels, FromRevision: 402, FromUnixMs: since},
 		}},
-		&api.ElectionHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LeaderTenure{
+		&api.ElectionHistoryResponse{Complete: true, CompactedRevision: 100, Revision: 402, Tenures: []*api.LeaderTenure{
 			{Name: "primary", Term: 1, Token: 5, Session: 2, ToRevision: 120, ToUnixMs: began, Ended: api.EndReason_END_CLOSED},
 			{
 				Name:         "primary",
@@ -410,7 +410,7 @@ func TestCommandOutputMatchesGoldenFile(t *testing.T) {
 
 func TestEmptyListingsPrintExplicitEmptyResult(t *testing.T) {
 	c := clitest.NewCell(t)
-	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // The names are known, but their histories are empty.
+	c.Set(&api.LockHistoryResponse{Complete: true}, &api.ElectionHistoryResponse{Complete: true}) // The histories are empty.
 	for command, want := range map[string]string{
 		"locks ls":                  "no locks\n",
 		"locks ls -o json":          `{"locks":[]}` + "\n",
