@@ -1,0 +1,68 @@
+//go:build unix
+
+package rules
+
+import (
+	"syscall"
+	"time"
+)
+
+func outerLost(call string) func(*cell) {
+	return func(c *cell) {
+		inner := c.startRival("lock", "inner")
+		inner.expectEver(working)
+		worker := c.start(call, "nested", 0)
+		c.awaitQueue("lock", "inner", 1)
+		successor := c.startSuccessor(call, 1)
+		successor.expect(working, c.depose(call), lockDelay+atOnce)
+		inner.signal(syscall.SIGTERM)
+		time.Sleep(atOnce)
+		worker.forbid(working, time.Time{}, "the successor has the outer lock")
+		if call == "lock" {
+			worker.expectEver(ended + "lost")
+		}
+	}
+}
+
+func childOutlivesLoss(c *cell) {
+	worker := c.startHolder("lock", "child")
+	successor := c.startSuccessor("lock", 1)
+	next := successor.expect(working, c.depose("lock"), lockDelay+atOnce)
+	worker.expectEver("^stopped$")
+	worker.forbid(working, next.at, "the successor had started")
+}
+
+// waiterHangs checks that a grant leads to work. A client that differs hangs, and must let the grant pass to the successor.
+func waiterHangs(c *cell) {
+	rival, worker := c.startQueued("lead", "steps", 0)
+	next, limit := worker, atOnce
+	if c.differs {
+		next, limit = c.startSuccessor("lead", 2), afterExpiry
+		worker.expect("^hanging$", worker.signal(syscall.SIGUSR2), atOnce)
+	}
+	next.expect(working, rival.signal(syscall.SIGTERM), limit)
+}
+
+// leaderHangs checks that begun work keeps its grant. A client that differs also warns.
+func leaderHangs(c *cell) {
+	worker := c.startHolder("lead", "hang")
+	began := time.Now()
+	successor := c.startSuccessor("lead", 1)
+	time.Sleep(afterExpiry)
+	if c.differs {
+		worker.expect("(?i)event loop", began, time.Minute+ttl)
+	}
+	successor.forbid(working, time.Time{}, "the leader's work has not ended")
+}
+
+func errorOfHolder(c *cell) {
+	worker := c.startHolder("lock", "steps")
+	worker.expectOutcome("lost", c.depose("lock"), atOnce)
+}
+
+func errorOfWaiter(c *cell) {
+	_, worker := c.startQueued("lock", "brief", 0)
+	began := time.Now()
+	c.conch("sessions", "end", c.showLock().Waiters[0].Session.String(), "--reason=test")
+	worker.expectOutcome("error|not-granted", began, atOnce)
+}
