@@ -85,6 +85,19 @@ class ConchLockProviderTest {
   }
 
   @Test
+  void taskRunsBesideALeaderOfTheSameName() throws Exception {
+    Process leader = new ProcessBuilder(System.getenv("CONCH"), "elect", "task", "--ttl", "1h", "--value", "other process",
+        "--endpoints", node.endpoint()).start();
+    try {
+      TestNode.await(() -> node.run("elections show task").output().contains("other process"));
+      assertEquals("INVALID_ARGUMENT", assertThrows(ConchException.class, () -> conch.tryLock("task")).code());
+      lock(provider, "task", HOUR, ZERO).orElseThrow().unlock();
+    } finally {
+      leader.destroyForcibly();
+    }
+  }
+
+  @Test
   void failedExtensionAfterCloseKeepsTheLock() {
     SimpleLock lock = lock(provider, "task", HOUR, ZERO).orElseThrow();
     conch.close();
