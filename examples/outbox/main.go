@@ -36,7 +36,7 @@ func main() {
 
 // relay calls send repeatedly while this replica leads, until ctx is done.
 func relay(ctx context.Context, client *sdk.Client, send func(context.Context, *sdk.Leadership) error) error {
-	return client.Lead(ctx, "outbox", func(ctx context.Context, _ sdk.Token) error {
+	return client.Lead(ctx, "billing/outbox", func(ctx context.Context, _ sdk.Token) error {
 		leadership, _ := sdk.LeadershipOf(ctx)
 		for ctx.Err() == nil {
 			// Only a loss cancels this context, so a batch can finish after SIGTERM.
@@ -53,8 +53,8 @@ func sendBatch(ctx context.Context, leadership *sdk.Leadership) error {
 	fmt.Println("working")
 	time.Sleep(100 * time.Millisecond)
 	saved, err := leadership.Session().Txn(ctx, sdk.Txn{
-		If:   []sdk.Compare{sdk.LockHeld("outbox", leadership.Token())},
-		Then: []sdk.Op{sdk.PutOp("outbox/sent", []byte(time.Now().String()))},
+		If:   []sdk.Compare{sdk.LockHeld("billing/outbox", leadership.Token())},
+		Then: []sdk.Op{sdk.PutOp("billing/outbox/sent", []byte(time.Now().String()))},
 	})
 	if err == nil && !saved.Succeeded {
 		return sdk.ErrNotHolder

@@ -32,7 +32,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 		go relay(t.Context(), c.Client(), send)
 	}
 	<-started
-	c.Break("outbox") // as an operator does
+	c.Break("billing/outbox") // as an operator does
 	<-started
 }
 
@@ -48,10 +48,10 @@ func TestLeaderFinishesItsBatchAndResignsAtShutdown(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("relay returned %v, want context.Canceled", err)
 	}
-	if _, err := client.Get(t.Context(), "outbox/sent"); err != nil {
+	if _, err := client.Get(t.Context(), "billing/outbox/sent"); err != nil {
 		t.Errorf("reading the record of the last batch returned %v, want no error", err)
 	}
-	if info, err := client.ShowElection(t.Context(), "outbox"); err != nil || info.Leader != nil {
+	if info, err := client.ShowElection(t.Context(), "billing/outbox"); err != nil || info.Leader != nil {
 		t.Errorf("after the shutdown, the election has the leader %+v (error %v), want none", info.Leader, err)
 	}
 }
@@ -59,7 +59,7 @@ func TestLeaderFinishesItsBatchAndResignsAtShutdown(t *testing.T) {
 func TestDeposedLeaderCannotRecordItsBatch(t *testing.T) {
 	c := conchtest.New(t)
 	err := relay(t.Context(), c.Client(), func(ctx context.Context, leadership *sdk.Leadership) error {
-		c.Break("outbox")
+		c.Break("billing/outbox")
 		return errors.Join(sdk.ErrStop, sendBatch(context.WithoutCancel(ctx), leadership))
 	})
 	if !errors.Is(err, sdk.ErrNotHolder) {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testenv"
@@ -44,15 +45,47 @@ http {
 	}
 }
 
-// documentedNginx returns nginx with the location block of the clients' reference.
-func documentedNginx(t *testing.T) httpProxy {
+// documentedLocation returns the location block for nginx in the clients' reference.
+func documentedLocation(t *testing.T) string {
 	page, err := os.ReadFile(filepath.Join(repository, "clients", "reference.md"))
 	must(t, err)
 	location := regexp.MustCompile(`(?ms)^location / \{$.*?^\}$`).Find(page)
 	if location == nil {
 		t.Fatal("clients/reference.md has no location block for nginx, want one")
 	}
-	return newNginx(string(location))
+	return string(location)
+}
+
+// documentedNginx returns nginx as the clients' reference describes it for nodes without TLS.
+func documentedNginx(t *testing.T) httpProxy {
+	location := regexp.MustCompile(`.*proxy_ssl.*\n`).ReplaceAllString(documentedLocation(t), "")
+	return newNginx(strings.Replace(location, "https://", "http://", 1))
+}
+
+// TestDocumentedNginxServesSecureCluster terminates TLS in nginx, for the web UI and for clients whose URL has no key.
+func TestDocumentedNginxServesSecureCluster(t *testing.T) {
+	tier.Require(t, tier.Release, "needs nginx")
+	programs.Require(t, "nginx")
+	t.Parallel()
+	public := newPublicCA(t, nil)
+	node := startNodeWith(t, binary, "CONCH_SECRET="+certificates.NewSecret())
+	dir := filepath.Dir(public.file)
+	must(t, os.WriteFile(dir+"/conch-ca.pem", []byte(secretRotation{t: t}.onNode(node, "certs", "ca")), 0o600))
+	ports, err := cluster.FreePorts(1)
+	must(t, err)
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	proxy := newNginx(fmt.Sprintf("ssl_certificate %s/n1.pem; ssl_certificate_key %[1]s/n1.key; ", dir) +
+		strings.Replace(documentedLocation(t), "/etc/nginx", dir, 1))
+	config := fmt.Sprintf(proxy.config, address+" ssl", fmt.Sprintf(proxy.node, node.Endpoint))
+	startHTTPProxy(t, address, config, proxy.program, strings.Fields(proxy.flags))
+
+	env := append(public.trust, "CONCH_URL="+accessOn(t, node, "--hosts", onLocalhost(address), "--no-key").Text())
+	must(t, runConch(t.Context(), dir, env, "ui", "--print").err())
+	for _, d := range availableDrivers(t, pythonAndNodeDrivers(), filepath.Join(repository, "clients")) {
+		if got := lockWith(t, d, nil, nil, env...); got != "granted" {
+			t.Errorf("the %s client responded %q, want granted", d.client, got)
+		}
+	}
 }
 
 var haproxyInHTTPMode = httpProxy{

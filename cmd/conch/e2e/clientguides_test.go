@@ -5,6 +5,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ until grep -q ready secure.out; do sleep 0.02; done
 secure="conch --endpoints 127.0.0.2:7654 --cacert nodes-ca.pem"
 $secure auth enable --data-dir secure --out admin.token
 $secure --credential-file admin.token auth credential create myapp --out conch.token
-$secure --credential-file admin.token auth grant add client myapp
+$secure --credential-file admin.token auth grant add client myapp --under billing
 `
 
 // secureSetup returns a step that starts the secure node, and exports the documented variables. The first endpoint is down.
@@ -44,9 +45,29 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 	for name, last := range map[string]string{"docs/go-client.md": "package main", "clients/README.md": "watchLeader"} {
 		page := markdownPage(t, name)
 		// The secure node must have granted the lock, although a node without TLS is running too.
-		check := docexamples.Example{Language: "sh", Text: "conch locks history backup -o json\n", Prints: []string{`…"ended":…`}}
+		check := docexamples.Example{Language: "sh", Text: "conch locks history billing/backup -o json\n", Prints: []string{`…"ended":…`}}
 		page.Examples = slices.Concat([]docexamples.Example{secureSetup(t)}, page.Examples[:exampleIndex(t, page, last)+1],
 			[]docexamples.Example{check})
+		pages = append(pages, page)
+	}
+	runDocExamples(t, repository, pages)
+}
+
+// TestClientGuideExamplesRunWithURLOfREADME runs the guides on a cluster from conch init, with a URL that allows only one path.
+func TestClientGuideExamplesRunWithURLOfREADME(t *testing.T) {
+	tier.Require(t, tier.Release, "runs the examples of the clients a second time")
+	testenv.RequireIdle(t, "the examples have the default TTL")
+	access := regexp.MustCompile(`conch access \S+`).FindString(exampleWith(t, "README.md", "conch access"))
+	setup := docexamples.Example{Language: "sh", Text: `conch init --dir node 127.0.0.2 &
+admin="env CONCH_CONFIG=$PWD/node/conch.toml"
+until $admin conch status --check; do sleep 0.1; done
+export CONCH_URL=$($admin ` + access + ")\n"}
+	var pages []docexamples.Page
+	for _, name := range []string{"docs/go-client.md", "clients/README.md", "clients/python/README.md", "clients/node/README.md"} {
+		page := markdownPage(t, name)
+		// The recipes for tests start a node of their own.
+		others := slices.DeleteFunc(page.Examples, func(e docexamples.Example) bool { return strings.Contains(e.Text, `"dev"`) })
+		page.Examples = append([]docexamples.Example{setup}, others...)
 		pages = append(pages, page)
 	}
 	runDocExamples(t, repository, pages)
@@ -78,7 +99,7 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 	java[len(java)-1] = source // The launcher compiles a source file that stands in place of the class.
 	page.Examples = []docexamples.Example{
 		secureSetup(t),
-		{Language: "sh", Text: "conch elect primary --value 10.0.0.7:5432 &\n" + strings.Join(java, " "), Prints: prints},
+		{Language: "sh", Text: "conch elect billing/primary --value 10.0.0.7:5432 &\n" + strings.Join(java, " "), Prints: prints},
 	}
 	runDocExamples(t, repository, []docexamples.Page{page})
 }
@@ -96,7 +117,7 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 		resumed.Prints = []string{"resuming after …row 700…"}
 		page.Examples = []docexamples.Example{
 			first,
-			{Language: "sh", Text: "conch lock export -- false || echo failed\n", Prints: []string{"failed"}},
+			{Language: "sh", Text: "conch lock billing/export -- false || echo failed\n", Prints: []string{"failed"}},
 			resumed,
 			{Language: "sh", Text: "conch kv put other 1\nconch kv compact\n"},
 			resumed,
@@ -111,7 +132,7 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
 	tier.Require(t, tier.Release, "starts a cluster")
 	testenv.RequireIdle(t, "the examples have the default TTL")
-	const freeze = `"kill -STOP $PPID; conch lock orders/7 --try -- echo free; kill -CONT $PPID"`
+	const freeze = `"kill -STOP $PPID; conch lock billing/orders/7 --try -- echo free; kill -CONT $PPID"`
 	page := markdownPage(t, "clients/README.md")
 	python, node := page.Examples[exampleIndex(t, page, "def handler")], page.Examples[exampleIndex(t, page, "function handler")]
 	python.Text += "import os\nhandler({'order': 7}, None)\nos.system(" + freeze + ")\nprint(handler({'order': 7}, None))\n"

@@ -242,7 +242,7 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		must(t, os.WriteFile(file, []byte(text), 0o600))
 		return "node " + file
 	case "go":
-		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text, subnet.rewriteAddresses(defaultEndpoint))), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text)), 0o600))
 		return "examples " + name
 	}
 	return text
@@ -260,7 +260,7 @@ func main() { examples[os.Args[1]]() }
 
 // goSource turns an example into a part of the test program. The example is either a whole program, or the body of a
 // function that has a context and a client and returns an error.
-func goSource(name, text, endpoint string) string {
+func goSource(name, text string) string {
 	register := "\n\nfunc init() { examples[\"" + name + "\"] = " + name + " }\n"
 	if strings.HasPrefix(text, "package main\n") {
 		return strings.Replace(text, "func main()", "func "+name+"()", 1) + register
@@ -268,7 +268,11 @@ func goSource(name, text, endpoint string) string {
 	source := "package main\n"
 	text = `func ` + name + `() {
 	ctx := context.Background()
-	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{"` + endpoint + `"}})
+	cfg, err := sdk.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	client, err := sdk.Dial(ctx, cfg)
 	if err != nil {
 		log.Fatal(err)
 	}

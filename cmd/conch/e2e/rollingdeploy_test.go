@@ -62,7 +62,7 @@ func TestGuideLeadersHandOverQuicklyInRollingDeploy(t *testing.T) {
 var onlyJavaInformation = regexp.MustCompile(`^(.*\nINFO: .*\n)*$`)
 
 // guideElection is the election of the guides' leaders.
-const guideElection = "outbox"
+const guideElection = "billing/outbox"
 
 // writeLeader writes a program into a directory, and returns the file's path.
 func writeLeader(t *testing.T, dir, name, text string) string {
