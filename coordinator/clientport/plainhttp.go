@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conch-lock/conch/internal/wire"
+	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
 const (
@@ -39,7 +39,7 @@ func isPlainHTTP(handshakeErr error) bool {
 func rejectPlainHTTP(raw net.Conn) {
 	_ = raw.SetDeadline(time.Now().Add(drainTimeout))
 	_, _ = fmt.Fprintf(raw, "HTTP/1.1 %s\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
-		wire.StatusHTTPSRequired, len(httpsRequiredText), httpsRequiredText)
+		clusterurl.StatusHTTPSRequired, len(httpsRequiredText), httpsRequiredText)
 	if tcp, ok := raw.(*net.TCPConn); ok {
 		_ = tcp.CloseWrite()
 	}

@@ -12,6 +12,9 @@ import (
 // No node selects this protocol, so the list must also have http/1.1.
 const KeyProtocol = "conch-key"
 
+// StatusHTTPSRequired is the status with which a TLS port responds to a plain HTTP request.
+const StatusHTTPSRequired = "400 HTTPS Required"
+
 // RequestsKeyCertificate reports whether a client verifies the node with a cluster key.
 func RequestsKeyCertificate(hello *tls.ClientHelloInfo) bool {
 	return hello.ServerName == ServerName || slices.Contains(hello.SupportedProtos, KeyProtocol)

@@ -24,7 +24,8 @@ func newCluster(t *testing.T, name string) (*tls.Config, tls.Certificate) {
 	if err := errors.Join(caErr, err); err != nil {
 		t.Fatal(err)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{DNSNames: []string{name}, NotAfter: ca.NotAfter}, ca, key.Public(), key)
+	template := &x509.Certificate{DNSNames: []string{name}, NotAfter: ca.NotAfter}
+	der, err := x509.CreateCertificate(rand.Reader, template, ca, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/clusterurl"
-	"github.com/conch-lock/conch/internal/wire"
 )
 
 // httpStagger is how long a readiness check may take before the next node is tried in parallel.
@@ -63,7 +62,7 @@ func (n *Node) RoundTrip(r *http.Request) (*http.Response, error) {
 	if clusterurl.IsWrongKey(n.tls, err) {
 		return nil, clusterurl.ErrWrongKey
 	}
-	if err == nil && resp.Status == wire.StatusHTTPSRequired {
+	if err == nil && resp.Status == clusterurl.StatusHTTPSRequired {
 		_ = resp.Body.Close()
 		return nil, errNeedsTLS
 	}

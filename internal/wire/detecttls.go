@@ -8,9 +8,6 @@ import (
 // tlsHandshakeRecord is the first byte that a TLS client sends. No plain protocol of a node starts with it.
 const tlsHandshakeRecord = 0x16
 
-// StatusHTTPSRequired is the status with which a TLS port responds to a plain HTTP request.
-const StatusHTTPSRequired = "400 HTTPS Required"
-
 // DetectTLS waits for the first byte of an accepted connection, and reports whether it starts a TLS handshake. The returned
 // connection delivers that byte again.
 func DetectTLS(c net.Conn) (replaying net.Conn, isTLS bool, err error) {
