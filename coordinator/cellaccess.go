@@ -73,10 +73,10 @@ func (cs *cellRegistry) recordAuthModes(ctx context.Context) {
 	}
 }
 
-// requireCredential accepts a caller that has the permissions in `default` or in the cell itself, or that can read the data
-// directory. A loopback connection proves nothing here, because a local proxy would give it to every client.
+// requireCredential accepts a caller that has the permissions in `default` or in the cell itself, or that controls the
+// node. A loopback connection proves nothing here, because a local proxy would give it to every client.
 func (cs *cellRegistry) requireCredential(c *authn.Caller, cell, why string, needs []rbac.Need) *api.Error {
-	if c != nil && (c.ViaSocket() || cs.defaultCell.auth.ProvesPermissions(c, needs)) {
+	if c != nil && (c.ControlsNode() || cs.defaultCell.auth.ProvesPermissions(c, needs)) {
 		return nil
 	}
 	// A JWT was verified with the issuers of the default cell, so the JWT proves nothing in another cell.

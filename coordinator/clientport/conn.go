@@ -27,6 +27,8 @@ type Conn struct {
 
 	*wire.Sender
 
+	secretProof SecretProof // set by the TLS handshake
+
 	inbound            *inboundBudget
 	pendingBytes       atomic.Int64 // bytes read since the last message was complete
 	maxPendingBytes    int64        // the limit of pendingBytes; only the reading goroutine uses this field

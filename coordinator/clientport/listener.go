@@ -2,6 +2,7 @@ package clientport
 
 import (
 	"context"
+	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"maps"
@@ -23,6 +24,7 @@ const detectTimeout = 10 * time.Second
 type Config struct {
 	TLS            func() *tls.Config // called for each connection; nil disables TLS
 	AcceptPlain    bool               // with TLS, also serve clients that start no TLS handshake
+	ProofKey       ed25519.PublicKey  // the key that proves the cluster secret; nil without a secret
 	MaxConnections int
 	WriteTimeout   time.Duration // the timeout of a single write
 	IntakeBytes    int64         // the memory limit for all messages that clients are still sending

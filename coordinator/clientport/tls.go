@@ -41,6 +41,9 @@ func (l *Listener) secure(c *Conn) error {
 	if isPlainHTTP(err) {
 		rejectPlainHTTP(c.raw)
 	}
+	if err == nil {
+		c.secretProof = checkSecretProof(secured.ConnectionState(), l.cfg.ProofKey)
+	}
 	c.Conn = secured
 	c.initSender()
 	return err

@@ -15,6 +15,15 @@ const KeyProtocol = "conch-key"
 // StatusHTTPSRequired is the status with which a TLS port responds to a plain HTTP request.
 const StatusHTTPSRequired = "400 HTTPS Required"
 
+// SecretProtocol is the ALPN name with which a client offers to prove the cluster secret. A node with a secret selects this protocol,
+// and then requires the proof as a client certificate.
+const SecretProtocol = "conch-secret"
+
+// OffersSecret reports whether a client with this TLS configuration, which may be nil, proves the cluster secret.
+func OffersSecret(cfg *tls.Config) bool {
+	return cfg != nil && slices.Contains(cfg.NextProtos, SecretProtocol)
+}
+
 // RequestsKeyCertificate reports whether a client verifies the node with a cluster key.
 func RequestsKeyCertificate(hello *tls.ClientHelloInfo) bool {
 	return hello.ServerName == ServerName || slices.Contains(hello.SupportedProtos, KeyProtocol)

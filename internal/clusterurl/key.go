@@ -95,6 +95,18 @@ func TLS(key string) (*tls.Config, error) {
 var ErrWrongKey = errors.New("the cluster key in CONCH_URL does not match the node's certificate: " +
 	"the URL is for another cluster, or the cluster secret was rotated; get a new URL with conch access")
 
+// ErrWrongSecret is [ErrWrongKey] for a client that proves the cluster secret.
+var ErrWrongSecret = errors.New("the cluster secret in CONCH_SECRET or CONCH_SECRET_FILE does not match the node's certificate: " +
+	"use this cluster's current secret, and an address without a proxy that terminates TLS")
+
+// WrongKeyError returns the error for a client with this TLS configuration for which [IsWrongKey] is true.
+func WrongKeyError(cfg *tls.Config) error {
+	if OffersSecret(cfg) {
+		return ErrWrongSecret
+	}
+	return ErrWrongKey
+}
+
 // HasKey reports whether a TLS configuration, which may be nil, verifies the nodes with a cluster key.
 func HasKey(cfg *tls.Config) bool { return cfg != nil && cfg.ServerName == ServerName }
 

@@ -60,7 +60,7 @@ func (c HTTPConfig) NewNode(target Target) *Node {
 func (n *Node) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := n.transport.RoundTrip(r)
 	if clusterurl.IsWrongKey(n.tls, err) {
-		return nil, clusterurl.ErrWrongKey
+		return nil, clusterurl.WrongKeyError(n.tls)
 	}
 	if err == nil && resp.Status == clusterurl.StatusHTTPSRequired {
 		_ = resp.Body.Close()

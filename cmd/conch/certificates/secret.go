@@ -2,6 +2,7 @@ package certificates
 
 import (
 	"crypto/ecdsa"
+	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -129,8 +130,9 @@ func (s *Secret) IssueNode(cluster, name string, hosts []string) (*Issued, error
 // derivedCA is the CA of one secret.
 type derivedCA struct {
 	key        *ecdsa.PrivateKey
-	anchor     *x509.Certificate // the certificate that clients build from the cluster key
-	selfSigned []byte            // the anchor with a valid signature, as PEM text
+	anchor     *x509.Certificate  // the certificate that clients build from the cluster key
+	selfSigned []byte             // the anchor with a valid signature, as PEM text
+	proofKey   ed25519.PrivateKey // see [Secret.ProofConfig]
 }
 
 // deriveCA returns the CA of a secret. Every cluster URL contains the result, so the derivation must never change.
@@ -144,6 +146,10 @@ func deriveCA(secret []byte) (*derivedCA, error) {
 		ca.key, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar) // one scalar in four billion is out of range
 	}
 	var err error
+	ca.proofKey, err = deriveProofKey(secret)
+	if err != nil {
+		return nil, err
+	}
 	ca.anchor, err = clusterurl.Anchor(clusterurl.Key(&ca.key.PublicKey))
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package certificates
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -118,4 +119,14 @@ func FuzzSecret(f *testing.F) {
 			t.Errorf("the chain of %q does not have one certificate for each secret", text)
 		}
 	})
+}
+
+func TestProofKeyOfSecretNeverChanges(t *testing.T) {
+	secret, err := ParseSecret(strings.Repeat("5a", secretBytes))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprintf("%x", secret.ProofKey()), "99b47a1d1dc2bfd608df09acdb101c433e31090630546e2c18bd3a912868bc70"; got != want {
+		t.Errorf("the proof key is %s, want %s, which other versions derive", got, want)
+	}
 }

@@ -202,12 +202,14 @@ func (c *loadedFiles) addIssued(issued *Issued) error {
 	}
 	if c.cert == nil {
 		c.client.Certificates, c.server.Certificates = []tls.Certificate{pair}, []tls.Certificate{pair}
-		return nil
 	}
-	forKey := c.server.Clone()
+	forKey, forProof := c.server.Clone(), proofServerConfig(pair)
 	forKey.Certificates = []tls.Certificate{pair}
 	c.server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if clusterurl.RequestsKeyCertificate(hello) {
+		switch {
+		case slices.Contains(hello.SupportedProtos, clusterurl.SecretProtocol):
+			return forProof, nil
+		case c.cert != nil && clusterurl.RequestsKeyCertificate(hello):
 			return forKey, nil
 		}
 		return nil, nil

@@ -73,6 +73,9 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 				return err
 			}
 			a.DefaultToLocalNode(cmd)
+			if isAdministrative(cmd) {
+				app.UseSecretAsCredential(a, cmd)
+			}
 			return app.CheckStrayVariables(a, cmd)
 		},
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

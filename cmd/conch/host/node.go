@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"maps"
@@ -67,7 +68,8 @@ type Spec struct {
 // certificate share one set, so that a certificate that peers would reject is not served to clients either.
 type TLS struct {
 	Client, Peer *certificates.Set
-	ClusterKey   string // the key that verifies the client port; empty without a cluster secret
+	ClusterKey   string            // the key that verifies the client port; empty without a cluster secret
+	ProofKey     ed25519.PublicKey // the key with which clients prove the cluster secret; nil without a secret
 }
 
 // byPort returns the distinct certificate sets, keyed by the port name that the log shows.
@@ -132,6 +134,7 @@ func Start(s Spec) (Node, error) {
 		CertificateError:   certificateCheck.problem,
 		CheckCertificates:  func() error { return s.TLS.firstProblem((*certificates.Set).CheckFiles) },
 		ClusterKey:         s.TLS.ClusterKey,
+		ProofKey:           s.TLS.ProofKey,
 		AcceptPlainClients: s.AcceptPlainClients,
 		AcceptPlainPeers:   s.AcceptPlainPeers,
 		DialPlainPeers:     s.DialPlainPeers,

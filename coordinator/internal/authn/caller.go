@@ -122,7 +122,7 @@ func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
 		s.Held = t.EffectivePermissions(s.Identity)
 	}
 	s.Shows = cred != noCredential
-	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous && !c.ViaSocket()
+	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous && !c.ControlsNode()
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
@@ -152,8 +152,8 @@ func (c *Caller) Host() string {
 	return host
 }
 
-// identify returns the identity that a credential proves, or else the identity in the client certificate. A client of the Unix socket
-// without a credential is the administrator. After an error the identity is anonymous.
+// identify returns the identity that a credential proves, or else the identity in the client certificate. A client without a
+// credential is the administrator if it uses the Unix socket, or has proved the cluster secret. After an error the identity is anonymous.
 func (c *Caller) identify(cred *credential, t *rbac.Table, now int64) (identity, tokenID string, e *api.Error) {
 	if cred.internalIdentity != "" {
 		return cred.internalIdentity, "", nil
@@ -172,13 +172,18 @@ func (c *Caller) identify(cred *credential, t *rbac.Table, now int64) (identity,
 		return rbac.Administrator, "", nil
 	}
 	var err error
-	if cred.jwt != nil {
+	switch proof := c.secretProof(); {
+	case cred.jwt != nil:
 		identity = cred.jwt.Identity
 		err = cred.jwt.CheckStillValid(t.Issuers())
 		if err == nil {
 			err = cred.jwt.Revoked(t.RevokedBefore(identity))
 		}
-	} else {
+	case proof == clientport.ProofValid:
+		identity = rbac.Administrator
+	case proof == clientport.ProofInvalid:
+		err = errNotCurrentSecret
+	default:
 		identity, err = c.conn.certIdentity()
 		if err == nil {
 			identity = t.OfCertificate(identity)

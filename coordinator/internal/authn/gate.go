@@ -11,8 +11,8 @@ import (
 // gateRetryMillis is how long a client that was shut out should wait before it tries the same node again.
 const gateRetryMillis = 1000
 
-// Gate shuts out clients while a cell does not enforce authentication. It always admits the Unix socket in the data directory, and
-// the node's own work. The zero value admits every client.
+// Gate shuts out clients while a cell does not enforce authentication. It always admits the Unix socket in the data directory, a
+// client that proves the cluster secret, and the node's own work. The zero value admits every client.
 type Gate struct {
 	// Reason is the message for a client that is shut out. If it is empty, the gate admits every client.
 	Reason string
@@ -31,7 +31,7 @@ func (a *Authenticator) CheckGate(c *Caller) *api.Error {
 	if !a.GateClosed() {
 		return nil
 	}
-	if c != nil && (c.current().internalIdentity != "" || c.ViaSocket() || (a.gate.AdmitsOwnMachine && c.local.onOwnMachine())) {
+	if c != nil && (c.current().internalIdentity != "" || c.ControlsNode() || (a.gate.AdmitsOwnMachine && c.local.onOwnMachine())) {
 		return nil
 	}
 	e := apierror.Unavailable("%s", a.gate.Reason)

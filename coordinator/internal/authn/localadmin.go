@@ -29,11 +29,14 @@ type localAdminCheck struct {
 	ownMachine ownMachineCheck
 }
 
-// Unproven returns the reason why the caller does not count as a local administrator, or nil if it does. It implements
-// [service.Caller].
+// Unproven returns the reason why the caller does not count as a local administrator, or nil if it does. The cluster secret
+// counts as much as the data directory. Unproven implements [service.Caller].
 func (c *Caller) Unproven() error {
 	if c == nil {
 		c = anonymous
+	}
+	if c.usesSecret() {
+		return nil
 	}
 	return c.local.result()
 }

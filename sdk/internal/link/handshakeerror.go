@@ -28,11 +28,14 @@ func explainHandshakeError(err error, secure *tls.Config) error {
 	const (
 		caSetting  = "--cacert or CONCH_CACERT"
 		urlSetting = clusterurl.Variable + " to a URL from conch access"
-		usePlain   = "set " + clusterurl.EndpointsVariable + " to HOST:PORT, without " + clusterurl.Variable + ", " + caSetting
 		checkPort  = "check that this is a Conch client port"
 	)
 	if clusterurl.IsWrongKey(secure, err) {
-		return clusterurl.ErrWrongKey
+		return clusterurl.WrongKeyError(secure)
+	}
+	usePlain := "set " + clusterurl.EndpointsVariable + " to HOST:PORT, without " + clusterurl.Variable + ", " + caSetting
+	if clusterurl.OffersSecret(secure) {
+		usePlain = "unset CONCH_SECRET and CONCH_SECRET_FILE"
 	}
 	checkTLS := "if the node does not use TLS, " + usePlain + ", or else "
 	if secure == nil {

@@ -10,6 +10,9 @@ import (
 // SecretVariable holds the cluster secret itself. No flag does, because other users can read a process's arguments.
 const SecretVariable = "CONCH_SECRET"
 
+// secretFileVariable names the file with the cluster secret.
+const secretFileVariable = "CONCH_SECRET_FILE"
+
 // ReadClusterSecret returns the cluster secret from CONCH_SECRET, or else from file. A --secret-file on the command line overrides the
 // variable. It returns nil if there is no secret.
 func ReadClusterSecret(a *App, cmd *cobra.Command, file string) (*certificates.Secret, error) {

@@ -39,6 +39,8 @@ type GlobalFlags struct {
 	// clusterKey can also come from the cluster secret.
 	usesURL           bool
 	clusterKey, token string
+	// provesSecret is set if the cluster secret is the command's credential; see UseSecretAsCredential.
+	provesSecret bool
 
 	httpsFlags []string // the names of the flags whose address starts with https://
 
@@ -106,6 +108,9 @@ func (g *GlobalFlags) certificateFiles() certificates.Files {
 // certificate files for each connection, because a command may hold its lock for days.
 func (a *App) ClientTLS() (func() *tls.Config, error) {
 	g := a.Global
+	if g.provesSecret {
+		return secretProofTLS(a)
+	}
 	if g.CACert == "" && g.Cert == "" && g.URL() == nil {
 		if slices.Contains(g.httpsFlags, "endpoints") {
 			return nil, UsageErrorf("--endpoints with https:// requires --cacert FILE, the CA certificate for verifying servers")

@@ -73,9 +73,9 @@ func (a *App) warnOfExpiry(at time.Time) {
 }
 
 // CredentialFile returns the file given by --credential-file, or else the file of a saved login. It returns "" if there is
-// neither, or if CONCH_URL has a token.
+// neither, if CONCH_URL has a token, or if the command proves the cluster secret.
 func (a *App) credentialFile() string {
-	if a.Global.CredentialFile != "" || a.Global.token != "" {
+	if a.Global.CredentialFile != "" || a.Global.token != "" || a.Global.provesSecret {
 		return a.Global.CredentialFile
 	}
 	path, err := a.LoginFile()

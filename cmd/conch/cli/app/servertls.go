@@ -86,7 +86,7 @@ func (g *GlobalFlags) serverTLSFromSecret(node config.Serve, secret *certificate
 	if err != nil {
 		return s, err
 	}
-	s.ClusterKey = secret.ClusterKey()
+	s.ClusterKey, s.ProofKey = secret.ClusterKey(), secret.ProofKey()
 	s.Client, err = OpenCertificates(client)
 	return s, err
 }

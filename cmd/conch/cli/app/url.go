@@ -78,10 +78,11 @@ func trustClusterKey(secure func() *tls.Config, key string) (func() *tls.Config,
 	}, nil
 }
 
-// withoutSecrets returns an environment without CONCH_SECRET, and without the variables that hold a URL.
+// withoutSecrets returns an environment without CONCH_SECRET and CONCH_SECRET_FILE, and without the variables that hold a URL.
 func withoutSecrets(env []string) []string {
 	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
 		name, value, _ := strings.Cut(entry, "=")
-		return name == SecretVariable || name == clusterurl.Variable || (name == clusterurl.EndpointsVariable && clusterurl.Is(value))
+		return name == SecretVariable || name == secretFileVariable || name == clusterurl.Variable ||
+			(name == clusterurl.EndpointsVariable && clusterurl.Is(value))
 	})
 }

@@ -1,0 +1,135 @@
+//go:build unix
+
+package e2e
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/cmd/conch/certificates"
+	"github.com/conch-lock/conch/internal/clusterurl"
+	"github.com/conch-lock/conch/testkit/tier"
+)
+
+// withSecretFile is the setting of a machine that has the secret of a secureNode.
+const withSecretFile = "CONCH_SECRET_FILE=a/secret"
+
+// endpoint returns the node's client address.
+func (n secureNode) endpoint() string { return fmt.Sprint("127.0.0.2:", n.ports[0]) }
+
+// expectRemote is like expect, for a script with explicit endpoints and its own home directory.
+func (n secureNode) expectRemote(setting, script string, wantCode int, want string) {
+	n.t.Helper()
+	n.expect(setting, "export HOME=$PWD XDG_CONFIG_HOME= CONCH_ENDPOINTS="+n.endpoint()+"; "+script, wantCode, want)
+}
+
+func TestClusterSecretAdministersEveryCellOverNetwork(t *testing.T) {
+	t.Parallel()
+	n := startSecureNode(t)
+	n.expectRemote(withSecretFile, "conch auth whoami -o json", 0, `"identity":"admin"`)
+	n.expectRemote("CONCH_SECRET="+n.secretOf("a"), "CONCH_URL=$(conch access app/web) conch lock app/x -- echo held", 0, "held")
+	n.expectRemote(withSecretFile, "conch cells create team --out team.token && conch auth grant add client ann --cell team", 0, "")
+	if t.Failed() {
+		return // The next commands would wait for the cell.
+	}
+	n.expectRemote(withSecretFile, "conch auth report && conch auth report --cell team", 0, "")
+	n.expectRemote("CONCH_SECRET_FILE=/dev/stdin", "cat a/secret | conch auth report", 0, "")
+	n.expectRemote(withSecretFile, "conch snapshot save --all-cells all.snapshot && conch snapshot verify all.snapshot", 0, "team")
+}
+
+func TestClusterSecretIsNoCredentialOfApplicationsAndNoFallback(t *testing.T) {
+	t.Parallel()
+	n := startSecureNode(t)
+	app := n.newURL("app/web")
+	n.expect(asNodeOwner, `conch certs ca >ca.pem && echo a-long-password | conch auth password set ann &&
+		conch auth credential create old --out revoked && conch auth credential revoke "$(cut -d_ -f2 revoked)"`, 0, "")
+	for _, command := range []string{"lock x -- true", "elect x --once -- true", "once x --every 1h -- true", "locks acquire x"} {
+		n.expectRemote(withSecretFile, "! conch --cacert ca.pem "+command, 0, "anonymous")
+	}
+	both := "CONCH_SECRET=$(cat a/secret) " + withSecretFile
+	n.expect(app, both+` conch lock app/x -- sh -c 'echo "<$CONCH_SECRET$CONCH_SECRET_FILE>"'`, 0, "<>")
+	n.expect(app, both+" conch auth whoami -o json", 0, `"identity":"app/web"`)
+	n.expectRemote(withSecretFile, "! conch --cacert ca.pem --credential-file revoked auth grant ls", 0, "invalid, expired or revoked")
+	n.expectRemote(withSecretFile, "cp a/secret open; chmod 644 open; CONCH_SECRET_FILE=open conch status", 64, "chmod 600 open")
+	n.expectRemote(withSecretFile, "export CONCH_CACERT=ca.pem; echo a-long-password | conch login ann && conch auth whoami -o json", 0,
+		`"identity":"ann"`)
+}
+
+func TestOnlyCurrentClusterSecretIsAccepted(t *testing.T) {
+	t.Parallel()
+	f, current, previous := newForegroundNodes(t), certificates.NewSecret(), certificates.NewSecret()
+	stop := f.start("join", "a", "n1", current, "127.0.0.2")
+	f.awaitHealthy("a", 1)
+	stop()
+	must(t, os.WriteFile(filepath.Join(f.dir, "a", "secret"), []byte(current+" previous="+previous), 0o600))
+	f.start("init", "a", "n1", "", "127.0.0.2")
+	f.awaitHealthy("a", 1)
+	must(t, os.Symlink(binary, filepath.Join(f.dir, "conch")))
+	n := secureNode{f}
+
+	n.expectRemote(withSecretFile, "conch auth grant ls", 0, "admin")
+	for _, command := range []string{"auth grant ls", "snapshot save --timeout 2s x.snapshot"} {
+		n.expectRemote("CONCH_SECRET="+previous+" next="+current, "! conch "+command, 0, "not this node's current secret")
+		n.expectRemote("CONCH_SECRET="+certificates.NewSecret(), "! conch --timeout 2s "+command, 0, clusterurl.ErrWrongSecret.Error())
+	}
+}
+
+func TestNoOtherCertificatePassesAsProofOfClusterSecret(t *testing.T) {
+	t.Parallel()
+	n := startSecureNode(t)
+	secret, err := certificates.ParseSecret(n.secretOf("a"))
+	must(t, err)
+	issued, err := secret.IssueNode("conch", "admin", nil)
+	must(t, err)
+	ofNode, err := tls.X509KeyPair(issued.Chain, issued.Key)
+	must(t, err)
+	for name, x := range map[string]struct {
+		change   func(*tls.Config)
+		accepted bool
+	}{
+		"the proof":            {func(*tls.Config) {}, true},
+		"a node's certificate": {func(c *tls.Config) { c.Certificates[0] = ofNode }, false},
+		"the proof's certificate after another one": {func(c *tls.Config) {
+			c.Certificates[0].Certificate = [][]byte{ofNode.Certificate[0], c.Certificates[0].Certificate[0]}
+			c.Certificates[0].PrivateKey = ofNode.PrivateKey
+		}, false},
+		"a node's certificate without the protocol": {func(c *tls.Config) {
+			c.Certificates[0], c.NextProtos, c.VerifyConnection = ofNode, nil, nil
+		}, false},
+	} {
+		cfg, err := secret.ProofConfig()
+		must(t, err)
+		x.change(cfg)
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}}
+		response, err := client.Get("https://" + n.endpoint() + "/metrics")
+		must(t, err)
+		must(t, response.Body.Close())
+		if accepted := response.StatusCode == http.StatusOK; accepted != x.accepted {
+			t.Errorf("%s gets the status %q, want acceptance to be %v", name, response.Status, x.accepted)
+		}
+	}
+}
+
+func TestVersion170NodeGivesClearErrorForClusterSecret(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a released node")
+	t.Parallel()
+	f := newForegroundNodes(t)
+	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Version == "1.7.0" })
+	f.program = released.All[i].NeedProgram(t)
+	f.start("init", "a", "n1", "", "127.0.0.2")
+	f.awaitHealthy("a", 1)
+	for _, command := range []string{"access app/web", "snapshot save x.snapshot"} {
+		env := []string{withSecretFile, "CONCH_ENDPOINTS=" + secureNode{f}.endpoint()}
+		got := runConch(t.Context(), f.dir, env, strings.Fields(command+" --timeout 2s")...)
+		if want := certificates.ErrProofUnsupported.Error(); !strings.Contains(got.errors, want) {
+			t.Errorf("conch %s gives %v, want the error %q", command, got, want)
+		}
+	}
+}
