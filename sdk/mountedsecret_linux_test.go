@@ -10,13 +10,15 @@ import (
 	"github.com/conch-lock/conch/testkit/testenv"
 )
 
-// TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs covers credential files on a read-only in-memory mount, which is how Docker
-// secrets and single files of a Kubernetes Secret are mounted.
-func TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs(t *testing.T) {
+// TestWorldReadableCredentialIsAcceptedAsMountedSecret covers the ways in which Docker, Compose and Kubernetes provide a secret.
+func TestWorldReadableCredentialIsAcceptedAsMountedSecret(t *testing.T) {
 	const mounted = "CONCH_TEST_MOUNTED"
 	if dir := os.Getenv(mounted); dir != "" {
-		for file, ok := range map[string]bool{"/fixed/token": true, "/changing/token": false} {
-			c := Config{CredentialFile: dir + file}
+		for file, ok := range map[string]bool{
+			dir + "/fixed/token": true, dir + "/single": true, "/run/secrets/token": true,
+			dir + "/changing/token": false, dir + "/writable": false, "/run/token": false,
+		} {
+			c := Config{CredentialFile: file}
 			_, err := c.Credential(nil)
 			if (err == nil) != ok {
 				t.Errorf("%s: Credential returned the error %v, want %s",
@@ -30,7 +32,9 @@ func TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs(t *testing.T) {
 	}
 	const script = `set -e; cd "$1"
 for d in fixed changing; do mkdir $d; mount -t tmpfs none $d; echo conch_secret >$d/token; chmod 644 $d/token; done
-mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestWorldReadableCredentialIsAcceptedOnReadOnlyTmpfs$'`
+cp changing/token source; chmod 644 source; touch single writable; mount --bind source writable; mount --bind -o ro source single
+mount -t tmpfs none /run; mkdir /run/secrets; cp -p source /run/token; cp -p source /run/secrets/token
+mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestWorldReadableCredentialIsAcceptedAsMountedSecret$'`
 	dir := t.TempDir()
 	c := exec.Command("unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh", dir, os.Args[0])
 	c.Env = append(os.Environ(), mounted+"="+dir)

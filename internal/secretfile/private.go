@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"strings"
 
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
@@ -26,13 +27,16 @@ func CheckPrivate(path string) error {
 // ..2026_01_31_08_15_00.123. The paths that a pod opens are symbolic links into these directories.
 var kubernetesVolumePath = regexp.MustCompile(`/\.\.(data|\d{4}_[^/]*)/`)
 
-// isMountedSecret reports whether a container runtime, such as Kubernetes or Docker, has mounted the file as a secret. Such a
-// file may be readable by all users in the container, and none of them can change its mode. The file must be in a Kubernetes
-// volume, or on a read-only tmpfs, as single files of a Secret are. A home directory is neither.
+// dockerSecretsDir is where Docker, Compose and Podman put a container's secrets by default.
+const dockerSecretsDir = "/run/secrets/"
+
+// isMountedSecret reports whether a container runtime has provided the file as a secret. Such a file may be readable by all users in
+// the container, and none of them can change its mode. A home directory and /etc never qualify, even if systemd makes them read-only.
 func isMountedSecret(path string) bool {
 	target, err := filepath.Abs(path)
 	if err == nil {
 		target, err = filepath.EvalSymlinks(target)
 	}
-	return (err == nil && kubernetesVolumePath.MatchString(target)) || isOnReadOnlyTmpfs(path)
+	inSecretsDir := err == nil && (kubernetesVolumePath.MatchString(target) || strings.HasPrefix(target, dockerSecretsDir))
+	return inSecretsDir || isReadOnlySecretMount(path)
 }

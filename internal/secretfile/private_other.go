@@ -2,4 +2,4 @@
 
 package secretfile
 
-func isOnReadOnlyTmpfs(string) bool { return false }
+func isReadOnlySecretMount(string) bool { return false }

@@ -1,5 +1,5 @@
 // Package secretfile rejects a secret's file that all users can read, and keeps a secret out of errors when a user has given the
-// secret itself in place of the name of its file. The Python, Node and Java clients apply the same rules.
+// secret itself in place of the name of its file. The Python, Node and Java clients apply only the second rule.
 package secretfile
 
 import (
