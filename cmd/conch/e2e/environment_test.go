@@ -41,7 +41,7 @@ func TestCommandThatOnlyShowsIgnoresSettingsOfNodesAndJobs(t *testing.T) {
 	n.expect(url, `conch settings --quota 64MiB && conch kv put k 1 && conch kv put k 2 && conch once job --cron @yearly -- true &&
 		conch elect primary -- true && conch locks acquire deploy --ttl 1h && conch snapshot save first.snapshot`, 0, "")
 	_, before := n.sh(url, "conch settings -o json")
-	changing := regexp.MustCompile(`[\d.]+ ?[a-zA-Zµ]*|\s+`) // times, ages and sizes
+	changing := regexp.MustCompile(`[\d.]+ ?[a-zA-Zµ]*( ago)?|just now|\s+`) // times, ages and sizes
 	for _, args := range []string{
 		"settings", "status", "audit", "members ls", "cells ls", "kv get k", "sessions ls", "locks ls", "locks show deploy",
 		"locks history deploy", "elections ls", "elections history primary", "jobs ls", "jobs status job", "auth status", "auth whoami",
