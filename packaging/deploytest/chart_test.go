@@ -67,6 +67,11 @@ func TestChartValuesReachTheirFields(t *testing.T) {
 		"secretName=mine,podMonitor.enabled=true": {chartContainer + ".env[CONCH_LISTEN_METRICS]", chartContainer + ".ports[metrics]"},
 		"insecure=false,tls.secretName=cert":      {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
 		"insecure=true,metrics.enabled=false":     {"!" + chartContainer + ".env[CONCH_LISTEN_METRICS]"},
+		"insecure=false,secretName=mine,tls.secretName=cert,backup.every=1h": {
+			backupContainer + ".env[CONCH_SECRET_FILE].value=/etc/conch/cluster/secret", backupContainer + ".env[CONCH_ENDPOINTS]",
+			backupContainer + ".volumeMounts[cluster-secret]", backupPod + ".spec.volumes[cluster-secret].secret.secretName=mine",
+			"!" + backupContainer + ".env[CONCH_CACERT]", "!" + backupPod + ".spec.volumes[ca]",
+		},
 		"secretName=mine,backup.every=1h,backup.secretName=access": {
 			backupContainer + ".env[CONCH_URL].valueFrom.secretKeyRef.name=access", "!" + backupContainer + ".env[CONCH_ENDPOINTS]",
 			"!" + backupPod + ".spec.volumes[credential]", "!" + backupPod + ".spec.volumes[cluster-secret]",
@@ -164,7 +169,6 @@ func TestChartReportsWrongValues(t *testing.T) {
 		"backup.every=1h,scheme=HTTPS":                  "backup.every requires tls.secretName",
 		"secretName=":                                   "openssl rand -hex 32 | kubectl -n default create secret generic conch",
 		"insecure=true":                                 "WARNING: insecure is true",
-		"backup.every=1h":                               "backup.every requires backup.secretName",
 		"podMonitor.enabled=true,metrics.enabled=false": "podMonitor.enabled requires metrics.enabled=true",
 
 		"secretName=,insecure=true,backup.every=1h,backup.secretName=a": "backup.secretName requires secretName or tls.secretName",

@@ -77,6 +77,8 @@ func TestPageWorksAsPrinted(t *testing.T) {
 		k.expect(t, "kubectl get secret conch-app -o 'jsonpath={.data.url}' | base64 -d | cut -d @ -f 2", "conch.locks.svc")
 	})
 	section("Use service account tokens", func(t *testing.T) {
+		k.run(t, `kubectl replace --force -f packaging/files/kubernetes/setup.yaml
+kubectl wait --for condition=Complete --timeout 3m job/conch-setup`) // The Job must be repeatable.
 		h = startHolders(t, k, "CONCH_URL=$(kubectl get configmap conch -o 'jsonpath={.data.CONCH_URL}')", withAccountToken)
 		k.expect(t, `pods=$(echo conch-{0,1,2}.conch-nodes.locks.svc:7654 | tr ' ' ,)
 kubectl exec holders -- sh -c "CONCH_URL=$(admin access app/web --hosts $pods) conch lock app/listed -- sh -c 'echo granted'"`, "granted")
@@ -105,7 +107,10 @@ kubectl exec holders -- sh -c "CONCH_URL=$(admin access app/web --hosts $pods) c
 		}
 		h.checkUndisturbed(t)
 	})
-	section("Back up", func(t *testing.T) { h.checkUndisturbed(t) })
+	section("Back up", func(t *testing.T) {
+		k.expect(t, "kubectl exec deployment/conch-backup -- conch auth whoami -o json", `"identity":"admin"`)
+		h.checkUndisturbed(t)
+	})
 
 	k.await(t, "kubectl logs -l app=cron --tail -1 | grep '/app/cleanup has token'") // The edited job is due every minute.
 	k.run(t, "kubectl delete deployment cron campaign; admin kv put state changed")

@@ -66,7 +66,7 @@ backup:
   url: ""
   storage: 100Gi
   # A Secret with the output of conch access under the key "url", or with only tls.secretName, an access token under the key "token".
-  # It is required once authentication is enabled.
+  # Without it, the backup pod uses the cluster secret. It is required if the cluster has authentication, but no secretName.
   secretName: ""
   # Environment variables, such as the credentials for S3.
   env: []

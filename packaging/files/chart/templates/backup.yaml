@@ -3,12 +3,19 @@
 {{ if and .Values.secretName .Values.backup.secretName (not (.Values.tls).secretName) }}true{{ end }}
 {{- end -}}
 
+{{- /* conch.backupUsesClusterSecret is empty unless the cluster secret is the backup pod's credential. */ -}}
+{{- define "conch.backupUsesClusterSecret" -}}
+{{ if and .Values.secretName (not .Values.backup.secretName) }}true{{ end }}
+{{- end -}}
+
 {{- define "conch.backupEnv" -}}
 {{- if include "conch.backupUsesURL" . -}}
 - {name: CONCH_URL, valueFrom: {secretKeyRef: {name: {{ quote .Values.backup.secretName }}, key: url}}}
 {{- else -}}
 - {name: CONCH_ENDPOINTS, value: "{{ include "conch.name" . }}.{{ .Release.Namespace }}.svc:7654"}
-{{- if (.Values.tls).secretName }}
+{{- if include "conch.backupUsesClusterSecret" . }}
+- {name: CONCH_SECRET_FILE, value: /etc/conch/cluster/secret}
+{{- else if (.Values.tls).secretName }}
 - {name: CONCH_CACERT, value: /etc/conch/tls/ca.crt}
 {{- end }}
 {{- if and .Values.secretName .Values.backup.secretName }}{{/* A URL takes precedence over ca.crt and the token, which may then be absent. */}}
@@ -38,9 +45,8 @@
 {{- $tls := (.Values.tls).secretName -}}
 {{- if and (eq .Values.scheme "HTTPS") (not $tls) }}{{ fail "with TLS, backup.every requires tls.secretName" }}{{ end -}}
 {{- $tokenSecret := and (not (include "conch.backupUsesURL" .)) $backup.secretName -}}
-{{- if and .Values.secretName (not $backup.secretName) (not .Values.insecure) -}}
-  {{- fail "backup.every requires backup.secretName; see \"Back up\" in docs/kubernetes.md" -}}
-{{- end -}}
+{{- $clusterSecret := and (include "conch.backupUsesClusterSecret" .) .Values.secretName -}}
+{{- $caSecret := and (not $clusterSecret) $tls -}}
 {{- if and $tokenSecret (not $tls) (not (toJson $backup.env | contains "CONCH_INSECURE")) -}}
   {{- fail "backup.secretName requires secretName or tls.secretName; for plain text, set CONCH_INSECURE=true in backup.env" -}}
 {{- end -}}
@@ -87,7 +93,10 @@ spec:
             {{- if not $backup.url }}
             - {name: backup, mountPath: /backup}
             {{- end }}
-            {{- if $tls }}
+            {{- if $clusterSecret }}
+            - {name: cluster-secret, mountPath: /etc/conch/cluster, readOnly: true}
+            {{- end }}
+            {{- if $caSecret }}
             - {name: ca, mountPath: /etc/conch/tls, readOnly: true}
             {{- end }}
             {{- if $tokenSecret }}
@@ -100,7 +109,10 @@ spec:
         {{- if not $backup.url }}
         - {name: backup, persistentVolumeClaim: {claimName: {{ $name }}}}
         {{- end }}
-        {{- with $tls }}
+        {{- with $clusterSecret }}
+        - {name: cluster-secret, secret: {secretName: {{ quote . }}, items: [{key: secret, path: secret}]}}
+        {{- end }}
+        {{- with $caSecret }}
         - {name: ca, secret: {secretName: {{ quote . }}, {{ if $.Values.secretName }}optional: true, {{ end }}items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
         {{- with $tokenSecret }}
