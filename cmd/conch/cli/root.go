@@ -45,6 +45,8 @@ elect, lock and locks acquire. Any other flag has a variable only if its help na
 
 CONCH_URL, which conch access prints, holds the addresses, the CA's key, an access token and the cell.
 It overrides the variables for those settings, and flags on the command line override it.
+With --endpoints and no other credential, an administrative command proves the cluster secret in
+CONCH_SECRET or CONCH_SECRET_FILE, and is the identity admin.
 
 Write durations as 500ms, 30s, 1h30m or 2d, and separate list items with commas. To pass an argument
 that starts with a dash, put "--" before it; negative numbers do not need this. "list" is an alias for

@@ -83,7 +83,18 @@ func TestOnlyCurrentClusterSecretIsAccepted(t *testing.T) {
 
 func TestNoOtherCertificatePassesAsProofOfClusterSecret(t *testing.T) {
 	t.Parallel()
-	n := startSecureNode(t)
+	n := secureNode{newForegroundNodes(t)}
+	stop := n.start("init", "a", "n1", "", "127.0.0.2")
+	n.awaitHealthy("a", 1)
+	stop()
+	must(t, runConch(t.Context(), n.dir, nil, strings.Fields("certs create --dir pki --node n1=127.0.0.2 --client admin")...).err())
+	pki := filepath.Join(n.dir, "pki")
+	settings := strings.ReplaceAll("cert = 'DIR/n1.pem'\nkey = 'DIR/n1.key'\nclient-cacert = 'DIR/clients-ca.pem'\n", "DIR", pki)
+	must(t, os.WriteFile(filepath.Join(n.dir, "a", "conch.toml"), []byte(settings+fileText(n.dir, "a", "conch.toml")), 0o600))
+	n.start("init", "a", "n1", "", "127.0.0.2")
+	n.awaitHealthy("a", 1)
+	ofClient, err := tls.LoadX509KeyPair(filepath.Join(pki, "admin.pem"), filepath.Join(pki, "admin.key"))
+	must(t, err)
 	secret, err := certificates.ParseSecret(n.secretOf("a"))
 	must(t, err)
 	issued, err := secret.IssueNode("conch", "admin", nil)
@@ -94,8 +105,9 @@ func TestNoOtherCertificatePassesAsProofOfClusterSecret(t *testing.T) {
 		change   func(*tls.Config)
 		accepted bool
 	}{
-		"the proof":            {func(*tls.Config) {}, true},
-		"a node's certificate": {func(c *tls.Config) { c.Certificates[0] = ofNode }, false},
+		"the proof":                            {func(*tls.Config) {}, true},
+		"a node's certificate":                 {func(c *tls.Config) { c.Certificates[0] = ofNode }, false},
+		"a certificate from the operator's CA": {func(c *tls.Config) { c.Certificates[0] = ofClient }, false},
 		"the proof's certificate after another one": {func(c *tls.Config) {
 			c.Certificates[0].Certificate = [][]byte{ofNode.Certificate[0], c.Certificates[0].Certificate[0]}
 			c.Certificates[0].PrivateKey = ofNode.PrivateKey
