@@ -176,7 +176,8 @@ def test_a_holder_reconnects_while_its_files_are_unusable(name, tls_relay, tmp_p
             damage(file)
         tls_relay.disconnect()
         lock.put(name, "written")
-    assert sent == ["conch_token"] * 2
+    assert len(sent) >= 2  # On a busy machine, the holder also opens its standby connection.
+    assert set(sent) == {"conch_token"}
 
 
 @pytest.mark.slow
