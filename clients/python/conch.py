@@ -3228,6 +3228,7 @@ def _orphan_engines(engines: Dict[int, _Engine]) -> None:
 
 def _leave_engines_to_parent() -> None:
     for engine in list(_engines_of_process):
+        _inherited_tokens.update([hold.token for hold in list(engine.holds)])
         engine.leave_to_parent()
     _engines_of_process.clear()
 
@@ -3237,9 +3238,10 @@ def _own_engines() -> List[_Engine]:
 
 
 def _process_has_token(token: int) -> bool:
-    """Report whether this process holds a fencing token, or runs under it as the command of conch lock or conch elect."""
+    """Report whether this process holds a fencing token, or runs under it as a forked child or as the child of a conch command."""
     held = [hold.token for engine in _own_engines() for hold in list(engine.holds)]
-    return token in held or os.environ.get("CONCH_TOKEN") == str(token)
+    under = os.environ.get("CONCH_UNDER", "").split()[2:]  # the tokens follow a process ID and a checksum
+    return token in held or token in _inherited_tokens or str(token) in [os.environ.get("CONCH_TOKEN"), *under]
 
 
 def _finish_at_exit() -> None:
@@ -3256,6 +3258,7 @@ def _finish_at_exit() -> None:
 
 
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
+_inherited_tokens: Set[int] = set()  # that the ancestors of this process held when they forked
 atexit.register(_finish_at_exit)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)
@@ -3942,6 +3945,7 @@ class _Hold(_HoldState):
         self.releaser: Optional[weakref.ref[_Caller]] = None
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
         self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
+        self.outer: List[_Hold] = []  # the holds of the enclosing with statements and of the option under, until this hold is closed
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self.given_back = False
@@ -3991,10 +3995,14 @@ class _Hold(_HoldState):
             return False
         return self._was_lost or not self.given_back
 
+    def lost_holds(self) -> List[_Hold]:
+        """Return which of this hold and its outer holds are lost. The program's own shutdown is no loss."""
+        return [hold for hold in [self, *self.outer] if hold.is_lost() and hold._reasons["first"][0] != "CLOSED"]
+
     def delay_confirmation(self) -> None:
         """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
-        if self.is_lost() and self._reasons["first"][0] != "CLOSED":
-            self.confirm_at = self._ended_at + self.options.lock_delay
+        if lost := self.lost_holds():
+            self.confirm_at = max([hold._ended_at for hold in lost]) + self.options.lock_delay
 
     def withdraw_at_exit(self) -> bool:
         """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
@@ -4193,6 +4201,7 @@ class _Hold(_HoldState):
         if self.ticket:
             self.ticket.leave()
         self.on_closed = None  # it is part of a reference cycle
+        self.outer = []  # with hand-over-hand locking, each hold would keep all earlier holds
         self.engine.holds.pop(self, None)
         super().mark_closed()
 
@@ -4210,13 +4219,17 @@ def _enclose(hold: _Hold) -> None:
     _enclosing.set((*[h for h in _enclosing.get() if not h.given_back and (h.scoped or not h.delivered)], hold))
 
 
+def _enclosing_holds() -> List[_Hold]:
+    """Return the locks and leaderships of the with statements of this context, which a task inherits from its creator."""
+    return [h for h in _enclosing.get() if h.scoped and h.delivered and not h.given_back and h.process == os.getpid()]
+
+
 def _protecting_holds(caller: _Caller) -> List[_Hold]:
     """Return the locks and leaderships of the with statements that a caller is in, without those that it has only inherited.
 
     A lost hold counts only until its statement is gone, because its __exit__ may never be called.
     """
-    holds = [h for h in _enclosing.get() if h.scoped and h.delivered and not h.given_back and h.process == os.getpid()]
-    own = [h for h in holds if caller is h.owner() or caller is h.waiter()]
+    own = [h for h in _enclosing_holds() if caller is h.owner() or caller is h.waiter()]
     return [h for h in own if h.is_live() or (h.guard and h.guard.awaits_exit())]
 
 
@@ -4377,8 +4390,11 @@ class _LossHandler:
 
 
 def _loss_cancels(hold: _Hold) -> bool:
-    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it."""
-    return isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels
+    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it.
+
+    The loss of an outer hold cancels the same work, whatever the options of the inner hold are.
+    """
+    return any([isinstance(each.on_loss, _LossHandler) and each.on_loss.cancels for each in [hold, *hold.lost_holds()]])
 
 
 # ---- _scope.py ----
@@ -4529,6 +4545,7 @@ class _Lock:
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
+            hold.outer = named + _enclosing_holds()
             try:
                 await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
@@ -5177,8 +5194,9 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.engines.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     handled = sys.exc_info()[1]  # the caller may be in an except clause
+    time_left, deadline = wait, _deadline_after(wait)  # the timeout counts across the campaigns that fail
     while process == os.getpid():  # a forked child must not campaign in its parent's place
-        section, lost = _Section(candidate, wait, blocking), False
+        section, lost = _Section(candidate, time_left, blocking), False
         shutdown: Optional[BaseException] = None
         try:
             async with section as leader:
@@ -5207,7 +5225,7 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
             if process != os.getpid():
                 raise
             if not section.hold:
-                if not _may_repeat_campaign(e, retry, wait is None):
+                if not _may_repeat_campaign(e, retry, wait is None) or _now() >= deadline:
                     raise
                 retry_log.warn("election %r: %s; campaigning again", name, e)
             elif isinstance(e, ConchError) and (lost or str(e) == str(section.hold.over())):  # not an error about another lock
@@ -5216,9 +5234,17 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                 retry_log.warn("election %r: %s; campaigning again", name, e, traceback=True)
             else:
                 raise
-        await _wait_for((closed,), _jitter(pause), blocking)
+        seconds = _jitter(pause)
+        if section.hold:  # after a term, the timeout starts again with the next campaign
+            deadline = _deadline_after(wait) + seconds
+        await _wait_for((closed,), min(seconds, max(0.0, deadline - _now())), blocking)
+        time_left = wait and max(0.0, deadline - _now())
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
+
+
+def _deadline_after(wait: Optional[float]) -> float:
+    return math.inf if wait is None else _now() + wait
 
 
 async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
@@ -5482,7 +5508,7 @@ async def _invoke(hold: _Hold, job: Callable[[JobRun], Any], run: JobRun) -> Any
     try:
         return await value
     except BaseException as e:
-        if handler.cancels:
+        if _loss_cancels(hold):
             hold.delay_confirmation()
         if isinstance(e, asyncio.CancelledError) and handler.take_back_cancellation():
             hold.check()
@@ -6095,7 +6121,7 @@ class Client(_BaseClient[Claim]):
 
         retry: if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
 
-        The other options are the same as for elect.
+        The other options are the same as for elect. The timeout wait counts across failed campaigns, and starts again after each term.
         """
         result: _T = _complete(_lead(self.elect(name, **options), fn, retry, blocking=True))
         return result

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from conch import _dispatcher, _loop_monitor, _session, _standby_log
+from conch import _dispatcher, _lead, _loop_monitor, _session, _standby_log
 from conch._clock import _now
 from support import TIMEOUT, async_until, break_lock, cli, free, python, raises, rpc, shown, until
 
@@ -73,6 +73,30 @@ def test_lead_waits_for_a_cluster_that_starts_later(name, relay, relayed, caplog
         monkeypatch.setattr(_dispatcher, "_SILENCE_TIMEOUT", TIMEOUT)
         relay.heal()
         assert leading.result(TIMEOUT) == "led"
+
+
+@pytest.mark.parametrize("wait", [0, 0.5])
+def test_the_timeout_of_lead_counts_across_failed_campaigns(name, relay, relayed, monkeypatch, wait):
+    monkeypatch.setattr(_dispatcher, "_SILENCE_TIMEOUT", 0.1)
+    monkeypatch.setattr(_session, "_SILENCE_TIMEOUT", 0.1)
+    relay.cut()
+    with ThreadPoolExecutor(1) as pool, relayed:
+        began = _now()
+        assert pool.submit(relayed.lead, name, print, wait=wait).exception(TIMEOUT).code == "UNAVAILABLE"
+        assert _now() - began >= wait
+
+
+def test_the_timeout_of_lead_starts_again_after_a_term(client, name, monkeypatch):
+    terms = []
+
+    def work(leader):
+        terms.append(leader._hold()._session._wait.seconds)
+        if len(terms) == 1:
+            monkeypatch.setattr(_lead, "_now", lambda: _now() + 1000)
+            raise ValueError("a long term has failed")
+
+    client.lead(name, work, wait=600)
+    assert terms[1] > 600 - TIMEOUT
 
 
 def test_a_holder_confirms_its_stop_after_an_outage_of_any_length(name, relay, relayed):
@@ -173,6 +197,40 @@ def test_cancelled_work_gets_the_lock_delay_unless_it_returns(name, call, return
     successor.release()
 
 
+@pytest.mark.parametrize(
+    ("outer", "inner"), [("elect", "lock"), ("under", "lock"), ("lock", "uncancelled"), ("lock", "task"), ("lock", "once")]
+)
+def test_the_loss_of_an_outer_lock_delays_the_release_of_an_inner_lock(name, outer, inner):
+    holds = []
+
+    async def work(lock, *_):
+        holds.append(lock._hold())
+        cli("sessions", "end", holds[0].session, "--reason", "test")
+        await asyncio.sleep(TIMEOUT)
+
+    async def lock_inner(client, **options):
+        async with client.lock(name + "/inner", lock_delay=600, cancel_on_loss=inner != "uncancelled", **options) as lock:
+            await work(lock)
+
+    async def main():
+        async with conch.AsyncClient() as client:
+            with pytest.raises((conch.Lost, asyncio.CancelledError)):
+                if outer == "under":
+                    held = client.lock(name, cancel_on_loss=True)
+                    await held.acquire()
+                    holds.append(held._hold())
+                    await lock_inner(client, under=[held])
+                async with getattr(client, outer)(name) as held:
+                    holds.append(held._hold())
+                    running = client.once(name + "/inner", work, every=YEAR, lock_delay=600) if inner == "once" else lock_inner(client)
+                    await (asyncio.ensure_future(running) if inner == "task" else running)
+
+    asyncio.run(main())
+    assert not free(name + "/inner") and holds[1].confirm_at == holds[0]._ended_at + 600
+    holds[1].confirm_at = _now()  # the lock delay is over
+    until(lambda: free(name + "/inner"))
+
+
 def test_the_default_lock_delay_counts_from_the_loss(name):
     async def main():
         with raises("CLAIM_BROKEN"):
@@ -264,8 +322,23 @@ def test_a_lock_fails_beside_the_leader_of_another_process(client, name, caplog,
     assert type(caught.value) is conch.ConchError and "rename the lock" in str(caught.value) and free(name)
     assert client.once(name, lambda *_: None, every=YEAR).ran
     until(lambda: f"job {name!r}: an election of that name has a leader" in caplog.text)
-    monkeypatch.setenv("CONCH_TOKEN", token)
-    assert client.lock(name).acquire()
+    for variable, value in ("CONCH_TOKEN", token), ("CONCH_UNDER", f"1 0a0b0c0d {token} 5"):
+        with monkeypatch.context() as patch:
+            patch.setenv(variable, value)
+            with client.lock(name):
+                pass
+
+
+def test_a_forked_child_of_a_leader_may_lock_the_name_of_the_election(name):
+    printed = python(f"""
+import conch, os
+with conch.elect("{name}", ttl=600):
+    if not os.fork():
+        print(conch.lock("{name}", ttl=600).acquire(), flush=True)
+        os._exit(0)
+    os.wait()
+""")
+    assert printed == "True\n"
 
 
 def test_a_leader_may_lock_its_own_name_and_only_warns_of_a_foreign_lock(client, name, caplog):

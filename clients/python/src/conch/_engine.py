@@ -21,7 +21,7 @@ import socket
 import sys
 import weakref
 from collections import deque
-from typing import Any, Callable, Dict, List, Optional, Protocol, Tuple, Type
+from typing import Any, Callable, Dict, List, Optional, Protocol, Set, Tuple, Type
 
 from ._call import _Call
 from ._clock import _now
@@ -334,6 +334,7 @@ def _orphan_engines(engines: Dict[int, _Engine]) -> None:
 
 def _leave_engines_to_parent() -> None:
     for engine in list(_engines_of_process):
+        _inherited_tokens.update([hold.token for hold in list(engine.holds)])
         engine.leave_to_parent()
     _engines_of_process.clear()
 
@@ -343,9 +344,10 @@ def _own_engines() -> List[_Engine]:
 
 
 def _process_has_token(token: int) -> bool:
-    """Report whether this process holds a fencing token, or runs under it as the command of conch lock or conch elect."""
+    """Report whether this process holds a fencing token, or runs under it as a forked child or as the child of a conch command."""
     held = [hold.token for engine in _own_engines() for hold in list(engine.holds)]
-    return token in held or os.environ.get("CONCH_TOKEN") == str(token)
+    under = os.environ.get("CONCH_UNDER", "").split()[2:]  # the tokens follow a process ID and a checksum
+    return token in held or token in _inherited_tokens or str(token) in [os.environ.get("CONCH_TOKEN"), *under]
 
 
 def _finish_at_exit() -> None:
@@ -362,6 +364,7 @@ def _finish_at_exit() -> None:
 
 
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
+_inherited_tokens: Set[int] = set()  # that the ancestors of this process held when they forked
 atexit.register(_finish_at_exit)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)

@@ -43,6 +43,7 @@ class _Hold(_HoldState):
         self.releaser: Optional[weakref.ref[_Caller]] = None
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
         self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
+        self.outer: List[_Hold] = []  # the holds of the enclosing with statements and of the option under, until this hold is closed
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self.given_back = False
@@ -92,10 +93,14 @@ class _Hold(_HoldState):
             return False
         return self._was_lost or not self.given_back
 
+    def lost_holds(self) -> List[_Hold]:
+        """Return which of this hold and its outer holds are lost. The program's own shutdown is no loss."""
+        return [hold for hold in [self, *self.outer] if hold.is_lost() and hold._reasons["first"][0] != "CLOSED"]
+
     def delay_confirmation(self) -> None:
         """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
-        if self.is_lost() and self._reasons["first"][0] != "CLOSED":
-            self.confirm_at = self._ended_at + self.options.lock_delay
+        if lost := self.lost_holds():
+            self.confirm_at = max([hold._ended_at for hold in lost]) + self.options.lock_delay
 
     def withdraw_at_exit(self) -> bool:
         """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
@@ -294,5 +299,6 @@ class _Hold(_HoldState):
         if self.ticket:
             self.ticket.leave()
         self.on_closed = None  # it is part of a reference cycle
+        self.outer = []  # with hand-over-hand locking, each hold would keep all earlier holds
         self.engine.holds.pop(self, None)
         super().mark_closed()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import math
 import os
 import sys
 import weakref
@@ -53,8 +54,9 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     name, wait, closed = candidate.name, candidate._lock.options.wait, candidate._lock.engines.closed
     pause, process, retry_log = _MIN_CAMPAIGN_PAUSE, os.getpid(), _RetryLog()
     handled = sys.exc_info()[1]  # the caller may be in an except clause
+    time_left, deadline = wait, _deadline_after(wait)  # the timeout counts across the campaigns that fail
     while process == os.getpid():  # a forked child must not campaign in its parent's place
-        section, lost = _Section(candidate, wait, blocking), False
+        section, lost = _Section(candidate, time_left, blocking), False
         shutdown: Optional[BaseException] = None
         try:
             async with section as leader:
@@ -83,7 +85,7 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
             if process != os.getpid():
                 raise
             if not section.hold:
-                if not _may_repeat_campaign(e, retry, wait is None):
+                if not _may_repeat_campaign(e, retry, wait is None) or _now() >= deadline:
                     raise
                 retry_log.warn("election %r: %s; campaigning again", name, e)
             elif isinstance(e, ConchError) and (lost or str(e) == str(section.hold.over())):  # not an error about another lock
@@ -92,9 +94,17 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                 retry_log.warn("election %r: %s; campaigning again", name, e, traceback=True)
             else:
                 raise
-        await _wait_for((closed,), _jitter(pause), blocking)
+        seconds = _jitter(pause)
+        if section.hold:  # after a term, the timeout starts again with the next campaign
+            deadline = _deadline_after(wait) + seconds
+        await _wait_for((closed,), min(seconds, max(0.0, deadline - _now())), blocking)
+        time_left = wait and max(0.0, deadline - _now())
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
     raise _forked()
+
+
+def _deadline_after(wait: Optional[float]) -> float:
+    return math.inf if wait is None else _now() + wait
 
 
 async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:

@@ -16,7 +16,7 @@ from ._engine import _Engines, _process_has_token
 from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _wait_timed_out
 from ._events import _Ticket, _wait_for, _wait_for_cleanup
 from ._hold import _Hold
-from ._holds import _enclose, _enclosing, _Holds, _protecting_holds
+from ._holds import _enclose, _enclosing, _enclosing_holds, _Holds, _protecting_holds
 from ._loss import _LossHandler
 from ._messages import _is_transient, _utf8
 from ._options import _Options
@@ -61,6 +61,7 @@ class _Lock:
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
+            hold.outer = named + _enclosing_holds()
             try:
                 await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]

@@ -85,5 +85,8 @@ class _LossHandler:
 
 
 def _loss_cancels(hold: _Hold) -> bool:
-    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it."""
-    return isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels
+    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it.
+
+    The loss of an outer hold cancels the same work, whatever the options of the inner hold are.
+    """
+    return any([isinstance(each.on_loss, _LossHandler) and each.on_loss.cancels for each in [hold, *hold.lost_holds()]])
