@@ -3,17 +3,23 @@
 import "./virtual-clock.mjs";
 import assert from "node:assert";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import v8 from "node:v8";
 import { Client } from "../conch.mjs";
 import { grant, startFakeNode } from "./fake-node.mjs";
 import { times } from "./helpers.mjs";
 
-/** Returns how many objects are alive. The first count collects garbage, whose finalizers then free more. */
+/**
+ * Returns how many objects are alive. Each count collects garbage, whose finalizers free more in the next turns of the event loop, so
+ * it counts until the number stops falling. A timer would not wait for the finalizers: on a busy machine, it is due before they run.
+ */
 async function countObjects() {
-  v8.queryObjects(Object);
-  await sleep(10);
-  return v8.queryObjects(Object);
+  for (let last = Infinity; ; ) {
+    const count = v8.queryObjects(Object);
+    if (count >= last) return last;
+    last = count;
+    for (let turn = 0; turn < 3; turn++) await nextTurn();
+  }
 }
 
 test("calls with varying names, TTLs and options leave no objects behind", { skip: !v8.queryObjects }, async (t) => {
