@@ -491,6 +491,7 @@ declare class Client {
     /**
      * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
      * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+     * A lock without a function that was lost before is released in the background, one lock delay after the loss.
      * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
      * @returns {Promise<void>}
      */

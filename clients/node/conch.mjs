@@ -916,6 +916,7 @@ const retryPauseMs = (failures) => jitter(Math.min(minRetryPauseMs * failures, m
 // Shared memory in which the callers note the grants that they have taken. A message for each grant would wake the worker each time.
 
 const slotCount = 1024;
+const messageCountIndex = slotCount; // follows the slots, and counts the reports that are on their way as messages
 
 /** The IDs of holds, each in the slot that the ID selects. The callers' thread writes, and the engine reads. */
 class TakenGrants {
@@ -923,7 +924,7 @@ class TakenGrants {
   #owners = Array(slotCount).fill(0); // the whole IDs, because a slot has only 32 bits
 
   /** @param {Int32Array} [slots] Of the other thread's instance. */
-  constructor(slots = new Int32Array(new SharedArrayBuffer(slotCount * Int32Array.BYTES_PER_ELEMENT))) {
+  constructor(slots = new Int32Array(new SharedArrayBuffer((slotCount + 1) * Int32Array.BYTES_PER_ELEMENT))) {
     this.slots = slots;
   }
 
@@ -938,6 +939,16 @@ class TakenGrants {
   /** @param {number} id */
   has(id) {
     return Atomics.load(this.slots, id % slotCount) === (id | 0);
+  }
+
+  /** Counts a report that travels as a message. @param {1 | -1} change 1 before it is sent, and -1 when the engine has read it. */
+  countMessage(change) {
+    Atomics.add(this.slots, messageCountIndex, change);
+  }
+
+  /** Reports whether a grant may be taken although the engine does not know that yet. */
+  get hasUnreadMessages() {
+    return Atomics.load(this.slots, messageCountIndex) > 0;
   }
 }
 
@@ -3688,6 +3699,7 @@ class Session extends Task {
       if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() }, !this.isTaken);
       else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
     }
+    if (time >= this.deadline && !this.isTaken) return this.#withdrawUntakenGrant(time);
     const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
     if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: \`\${this.name}: no node has confirmed the write in time\` });
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
@@ -3695,6 +3707,17 @@ class Session extends Task {
     const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
     if (time >= forgetAt) this.finish("closed");
     return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
+  }
+
+  /**
+   * Withdraws an expired grant under which no work has begun, so that it starts neither its lock delay nor its minimum hold time.
+   * After a pause of the process, the timer can fire before the caller's report is read. It returns when to look again.
+   * @param {number} time
+   */
+  #withdrawUntakenGrant(time) {
+    if (this.engine.host.takenGrants?.hasUnreadMessages) return time;
+    this.close({});
+    return Infinity;
   }
 
   #describeExpiry() {
@@ -3951,6 +3974,7 @@ class Host {
     if (typeof batch === "number") {
       const task = this.tasks.get(batch);
       if (task instanceof Session) task.onTaken();
+      this.takenGrants?.countMessage(-1);
       return;
     }
     const { sentAt, commands } = batch;
@@ -4120,6 +4144,7 @@ function checkLabels(name, labels) {
 // Shared memory in which the callers note the grants that they have taken. A message for each grant would wake the worker each time.
 
 const slotCount = 1024;
+const messageCountIndex = slotCount; // follows the slots, and counts the reports that are on their way as messages
 
 /** The IDs of holds, each in the slot that the ID selects. The callers' thread writes, and the engine reads. */
 class TakenGrants {
@@ -4127,7 +4152,7 @@ class TakenGrants {
   #owners = Array(slotCount).fill(0); // the whole IDs, because a slot has only 32 bits
 
   /** @param {Int32Array} [slots] Of the other thread's instance. */
-  constructor(slots = new Int32Array(new SharedArrayBuffer(slotCount * Int32Array.BYTES_PER_ELEMENT))) {
+  constructor(slots = new Int32Array(new SharedArrayBuffer((slotCount + 1) * Int32Array.BYTES_PER_ELEMENT))) {
     this.slots = slots;
   }
 
@@ -4142,6 +4167,16 @@ class TakenGrants {
   /** @param {number} id */
   has(id) {
     return Atomics.load(this.slots, id % slotCount) === (id | 0);
+  }
+
+  /** Counts a report that travels as a message. @param {1 | -1} change 1 before it is sent, and -1 when the engine has read it. */
+  countMessage(change) {
+    Atomics.add(this.slots, messageCountIndex, change);
+  }
+
+  /** Reports whether a grant may be taken although the engine does not know that yet. */
+  get hasUnreadMessages() {
+    return Atomics.load(this.slots, messageCountIndex) > 0;
   }
 }
 
@@ -4308,7 +4343,9 @@ class EngineThread {
    * @param {number} id @param {boolean} isUrgent The session may need a keep-alive before the engine looks at it again.
    */
   reportTaken(id, isUrgent) {
-    if (isUrgent || !this.#takenGrants?.tryAdd(id, this.#listeners)) this.#send?.(id);
+    if (!isUrgent && this.#takenGrants?.tryAdd(id, this.#listeners)) return;
+    this.#takenGrants?.countMessage(1);
+    this.#send?.(id);
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */
@@ -4658,6 +4695,7 @@ class Core {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
     const released = () => [...this.holds].filter((hold) => hold.released);
     const overdue = settleWithinGrace(released().map((hold) => hold.finished));
+    for (const hold of this.holds) if (!hold.hasWork) hold.delayConfirmation(); // the work of a lost lock may still be stopping
     for (const hold of this.holds) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
@@ -4689,8 +4727,22 @@ async function logStandby({ core, name, decided }) {
 /** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
 const ownTokens = new Set();
 
+/** The holds by their error Lost, which is also the reason of their signal. @type {WeakMap<object, Hold>} */
+const holdsByReason = new WeakMap();
+
 /** Reports whether this process holds a token, or runs under a conch command that holds it. @param {number} token */
-const isOwnToken = (token) => ownTokens.has(token) || process.env.CONCH_TOKEN === String(token);
+function isOwnToken(token) {
+  const { CONCH_TOKEN, CONCH_UNDER = "" } = process.env;
+  const under = CONCH_UNDER.split(" ").slice(2); // the tokens follow a process ID and a checksum
+  return ownTokens.has(token) || [CONCH_TOKEN, ...under].includes(String(token));
+}
+
+/** Returns an error with its chain of causes. @param {any} error */
+function causesOf(error) {
+  const causes = new Set();
+  for (let next = error; next && !causes.has(next); next = next.cause) causes.add(next);
+  return causes;
+}
 
 /** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
 function deferred() {
@@ -4748,6 +4800,9 @@ class Hold {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #takeBy = -Infinity; // after which too little of the session remains to begin work
   #endedAt = 0;
+  #confirmAt = -Infinity; // before which the cluster must not hear that the work has stopped
+  /** @type {{ under: Hold[], signal?: AbortSignal } | undefined} */
+  #enclosing; // the options that lead to outer holds; dropped at the release, because each hold could keep all earlier holds
   #doubt = ""; // why the engine gets no keep-alive acknowledged
   #resignReason = "";
   /** @type {{ code: string, message: string } | undefined} */
@@ -4768,13 +4823,14 @@ class Hold {
    * @param {Core} core @param {ClaimOptions} options @param {number | undefined} waitMs
    * @param {boolean} hasWaited An earlier request of the same call has had a session.
    */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim }, waitMs, hasWaited) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, hasWaited) {
     this.core = core;
     this.kind = kind;
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
     this.#ttlMs = ttlMs;
+    this.#enclosing = { under, signal };
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
@@ -4804,7 +4860,10 @@ class Hold {
 
   /** The error Lost, once the hold has ended. */
   get reason() {
-    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
+    if (this.#ending && !this.#reason) {
+      this.#reason = new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
+      if (this.isLost) holdsByReason.set(this.#reason, this);
+    }
     return this.#reason;
   }
 
@@ -4831,15 +4890,23 @@ class Hold {
 
   /** Reports whether the request was granted, and recently enough. The engine does not renew a grant before it is taken. */
   mayBeTaken() {
-    if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
-    return this.#ending === undefined;
+    return !this.isOver() && this.#isInTime();
   }
 
-  /** Takes the grant for the caller. */
+  /**
+   * Takes the grant for the caller, unless it is too late. The time is checked after the report, so the engine has the report of all
+   * work that begins, and can safely withdraw a grant without a report at its deadline.
+   */
   take() {
-    this.wasUsed = true;
     // The engine looks at a session six times in each TTL, and renews it before less than 0.57 of the TTL remains.
     this.core.thread.reportTaken(this.#id, this.#deadline - now() < 0.75 * this.#ttlMs);
+    this.wasUsed = this.#isInTime();
+    return this.wasUsed;
+  }
+
+  #isInTime() {
+    if (now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
+    return this.#ending === undefined;
   }
 
   remainingMs() {
@@ -4858,9 +4925,7 @@ class Hold {
    */
   lossInsteadOf(error) {
     const lost = /** @type {Lost} */ (this.reason);
-    const causes = new Set();
-    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
-    if (!causes.has(lost)) lost.cause ??= error;
+    if (!causesOf(error).has(lost)) lost.cause ??= error;
     return lost;
   }
 
@@ -4911,22 +4976,36 @@ class Hold {
   }
 
   /**
+   * Notes that the work has not returned normally, so a child process or a query may go on. After the loss of this hold or of an outer
+   * hold, such work gets the lock delay to stop: close then confirms in the background.
+   * @param {unknown} [error] Of the work. Like the caller's signal, it can lead to an outer hold that the option under does not list.
+   */
+  delayConfirmation(error) {
+    if (!this.wasUsed || !this.#enclosing) return;
+    const { under, signal } = this.#enclosing;
+    const causes = Array.from(causesOf(error), (cause) => holdsByReason.get(cause));
+    const outerCauses = causes.filter((hold) => !hold?.released); // an inner hold is released by now
+    for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...outerCauses]) {
+      if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#endedAt + this.#lockDelayMs);
+    }
+  }
+
+  /**
    * Releases the lock, or withdraws a request that the caller has not used. For a lost lock, that confirms that the work has stopped.
    * If no node responds in time, the close goes on in the background. It never throws.
-   * @param {boolean} [mayStillWork] The work has not returned normally, so a child process or a query may go on. After a loss, such
-   *   work gets its lock delay: the confirmation then follows in the background.
    * @returns {Promise<{ mayStayHeld?: boolean, hasSession?: boolean }>} Says whether a withdrawal is unconfirmed.
    */
-  close(mayStillWork = false) {
+  close() {
     if (this.released) return this.#closed.promise;
     const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
     const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
-    const delayMs = mayStillWork && this.isLost ? Math.max(0, this.#endedAt + this.#lockDelayMs - now()) : 0;
+    const delayMs = Math.max(0, this.#confirmAt - now());
     const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
     // A session that the holder has given up may still live, and its interrupted work must not count as released.
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
     const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys, delayMs };
     this.released = true;
+    this.#enclosing = undefined;
     this.end("NOT_HOLDER", "it was released");
     if (!this.#isSettled) {
       this.#isRetained = true;
@@ -5027,8 +5106,7 @@ async function acquire(core, options, signal, begin, waitMs = options.waitMs) {
       await hold.close();
       throw invalid(hold.name, describeConflict(hold));
     }
-    if (isGranted) {
-      hold.take();
+    if (isGranted && hold.take()) {
       if (hold.hasConflict) core.warn(`${hold.name}: ${describeConflict(hold)}`, "NAME_CONFLICT");
       if (hold.kind === "elections") core.log("info", `election ${JSON.stringify(hold.name)}: elected with token ${hold.token}`);
       return await begin(hold);
@@ -5216,9 +5294,8 @@ class Claim {
 
   /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
   async [Symbol.asyncDispose]() {
-    if (this.#hold.released || !this.#hold.isOver()) return this.release();
-    await this.#hold.close(true); // the language does not say whether the block has ended with an exception
-    if (!this.#lossReported) this.check();
+    this.#hold.delayConfirmation(); // the language does not say whether the block has ended with an exception
+    await this.release();
   }
 
   /** @param {Promise<unknown>} write */
@@ -5246,9 +5323,10 @@ async function runWhileHeld(hold, work) {
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
+    if (!hasReturned) hold.delayConfirmation(error);
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
-    await hold.close(!hasReturned);
+    await hold.close();
   }
 }
 
@@ -5435,8 +5513,8 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      if (hold.isOver() && outcome.status === "rejected") throw hold.reason; // the error of work is only a consequence
-      if (hold.isOver()) return { error: hold.reason, wasLost: true };
+      if (outcome.status === "rejected") hold.delayConfirmation(outcome.reason);
+      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {
@@ -5715,7 +5793,6 @@ class JobCall {
   #state = ""; // of the last plan that was carried out
   /** @type {{ error: unknown } | undefined} */
   #failure; // of this call's last attempt
-  #hasThrown = false; // the job has ended with an exception under the current lock
 
   /** @param {Core} core @param {string} name @param {Partial<OnceOptions & CronOptions>} options @param {AbortSignal} signal */
   constructor(core, name, options, signal) {
@@ -5729,7 +5806,8 @@ class JobCall {
     this.#giveUpAt = now() + outageWaitMs(options);
     this.#retries = Boolean(retry || attempts);
     // By the label once, conch once tells other calls of a job from ordinary waiters.
-    this.#lockOptions = { ttlMs, labels: withDefaultLabels(labels, { once: cron ? "cron" : `${everyMs / 1000}s` }), lockDelayMs, atMostMs };
+    const lockLabels = withDefaultLabels(labels, { once: cron ? "cron" : `${everyMs / 1000}s` });
+    this.#lockOptions = { ttlMs, labels: lockLabels, lockDelayMs, atMostMs, signal };
     this.#signal = signal;
   }
 
@@ -5738,7 +5816,6 @@ class JobCall {
     let lock = await this.#tryLock();
     for (;;) {
       let plan;
-      this.#hasThrown = false;
       try {
         plan = await this.#planStart(lock);
         if (lock && plan?.action === "RUN") {
@@ -5747,7 +5824,7 @@ class JobCall {
           plan = next;
         }
       } finally {
-        await lock?.close(this.#hasThrown); // a lost lock is reported as the failure of the attempt
+        await lock?.close(); // a lost lock is reported as the failure of the attempt
       }
       plan ??= await this.#plan(undefined, {}, this.#signal);
       if (plan.action !== "WAIT") return this.#skipped(plan);
@@ -5815,7 +5892,7 @@ class JobCall {
     const began = now();
     const [outcome] = await Promise.allSettled([(async () => job(new Claim(lock), jobRun(plan.run)))()]);
     const end = { ended: true, exitCode: outcome.status === "fulfilled" ? 0 : 1, durationMs: Math.floor(now() - began) };
-    this.#hasThrown = outcome.status === "rejected";
+    if (outcome.status === "rejected") lock.delayConfirmation(outcome.reason);
     const held = lock.remainingMs() > 0;
     if (outcome.status === "rejected" && !held && !lock.released) outcome.reason = lock.lossInsteadOf(outcome.reason);
     let next, recordError;
@@ -6156,6 +6233,7 @@ class Client {
   /**
    * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
    * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * A lock without a function that was lost before is released in the background, one lock delay after the loss.
    * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
    * @returns {Promise<void>}
    */

@@ -38,8 +38,7 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
       await hold.close();
       throw invalid(hold.name, describeConflict(hold));
     }
-    if (isGranted) {
-      hold.take();
+    if (isGranted && hold.take()) {
       if (hold.hasConflict) core.warn(`${hold.name}: ${describeConflict(hold)}`, "NAME_CONFLICT");
       if (hold.kind === "elections") core.log("info", `election ${JSON.stringify(hold.name)}: elected with token ${hold.token}`);
       return await begin(hold);

@@ -139,9 +139,8 @@ export class Claim {
 
   /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
   async [Symbol.asyncDispose]() {
-    if (this.#hold.released || !this.#hold.isOver()) return this.release();
-    await this.#hold.close(true); // the language does not say whether the block has ended with an exception
-    if (!this.#lossReported) this.check();
+    this.#hold.delayConfirmation(); // the language does not say whether the block has ended with an exception
+    await this.release();
   }
 
   /** @param {Promise<unknown>} write */
@@ -169,8 +168,9 @@ export async function runWhileHeld(hold, work) {
     if (!hold.released) hold.check();
     return result;
   } catch (error) {
+    if (!hasReturned) hold.delayConfirmation(error);
     throw !hold.released && hold.isOver() ? hold.lossInsteadOf(error) : error;
   } finally {
-    await hold.close(!hasReturned);
+    await hold.close();
   }
 }

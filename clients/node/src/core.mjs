@@ -146,6 +146,7 @@ export class Core {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
     const released = () => [...this.holds].filter((hold) => hold.released);
     const overdue = settleWithinGrace(released().map((hold) => hold.finished));
+    for (const hold of this.holds) if (!hold.hasWork) hold.delayConfirmation(); // the work of a lost lock may still be stopping
     for (const hold of this.holds) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs

@@ -13,8 +13,22 @@ import { lossyValue } from "./wire.mjs";
 /** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
 const ownTokens = new Set();
 
+/** The holds by their error Lost, which is also the reason of their signal. @type {WeakMap<object, Hold>} */
+const holdsByReason = new WeakMap();
+
 /** Reports whether this process holds a token, or runs under a conch command that holds it. @param {number} token */
-const isOwnToken = (token) => ownTokens.has(token) || process.env.CONCH_TOKEN === String(token);
+function isOwnToken(token) {
+  const { CONCH_TOKEN, CONCH_UNDER = "" } = process.env;
+  const under = CONCH_UNDER.split(" ").slice(2); // the tokens follow a process ID and a checksum
+  return ownTokens.has(token) || [CONCH_TOKEN, ...under].includes(String(token));
+}
+
+/** Returns an error with its chain of causes. @param {any} error */
+function causesOf(error) {
+  const causes = new Set();
+  for (let next = error; next && !causes.has(next); next = next.cause) causes.add(next);
+  return causes;
+}
 
 /** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
 function deferred() {
@@ -72,6 +86,9 @@ export class Hold {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #takeBy = -Infinity; // after which too little of the session remains to begin work
   #endedAt = 0;
+  #confirmAt = -Infinity; // before which the cluster must not hear that the work has stopped
+  /** @type {{ under: Hold[], signal?: AbortSignal } | undefined} */
+  #enclosing; // the options that lead to outer holds; dropped at the release, because each hold could keep all earlier holds
   #doubt = ""; // why the engine gets no keep-alive acknowledged
   #resignReason = "";
   /** @type {{ code: string, message: string } | undefined} */
@@ -92,13 +109,14 @@ export class Hold {
    * @param {Core} core @param {ClaimOptions} options @param {number | undefined} waitMs
    * @param {boolean} hasWaited An earlier request of the same call has had a session.
    */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim }, waitMs, hasWaited) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, hasWaited) {
     this.core = core;
     this.kind = kind;
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
     this.#ttlMs = ttlMs;
+    this.#enclosing = { under, signal };
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
@@ -128,7 +146,10 @@ export class Hold {
 
   /** The error Lost, once the hold has ended. */
   get reason() {
-    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
+    if (this.#ending && !this.#reason) {
+      this.#reason = new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
+      if (this.isLost) holdsByReason.set(this.#reason, this);
+    }
     return this.#reason;
   }
 
@@ -155,15 +176,23 @@ export class Hold {
 
   /** Reports whether the request was granted, and recently enough. The engine does not renew a grant before it is taken. */
   mayBeTaken() {
-    if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
-    return this.#ending === undefined;
+    return !this.isOver() && this.#isInTime();
   }
 
-  /** Takes the grant for the caller. */
+  /**
+   * Takes the grant for the caller, unless it is too late. The time is checked after the report, so the engine has the report of all
+   * work that begins, and can safely withdraw a grant without a report at its deadline.
+   */
   take() {
-    this.wasUsed = true;
     // The engine looks at a session six times in each TTL, and renews it before less than 0.57 of the TTL remains.
     this.core.thread.reportTaken(this.#id, this.#deadline - now() < 0.75 * this.#ttlMs);
+    this.wasUsed = this.#isInTime();
+    return this.wasUsed;
+  }
+
+  #isInTime() {
+    if (now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
+    return this.#ending === undefined;
   }
 
   remainingMs() {
@@ -182,9 +211,7 @@ export class Hold {
    */
   lossInsteadOf(error) {
     const lost = /** @type {Lost} */ (this.reason);
-    const causes = new Set();
-    for (let next = /** @type {any} */ (error); next && !causes.has(next); next = next.cause) causes.add(next);
-    if (!causes.has(lost)) lost.cause ??= error;
+    if (!causesOf(error).has(lost)) lost.cause ??= error;
     return lost;
   }
 
@@ -235,22 +262,36 @@ export class Hold {
   }
 
   /**
+   * Notes that the work has not returned normally, so a child process or a query may go on. After the loss of this hold or of an outer
+   * hold, such work gets the lock delay to stop: close then confirms in the background.
+   * @param {unknown} [error] Of the work. Like the caller's signal, it can lead to an outer hold that the option under does not list.
+   */
+  delayConfirmation(error) {
+    if (!this.wasUsed || !this.#enclosing) return;
+    const { under, signal } = this.#enclosing;
+    const causes = Array.from(causesOf(error), (cause) => holdsByReason.get(cause));
+    const outerCauses = causes.filter((hold) => !hold?.released); // an inner hold is released by now
+    for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...outerCauses]) {
+      if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#endedAt + this.#lockDelayMs);
+    }
+  }
+
+  /**
    * Releases the lock, or withdraws a request that the caller has not used. For a lost lock, that confirms that the work has stopped.
    * If no node responds in time, the close goes on in the background. It never throws.
-   * @param {boolean} [mayStillWork] The work has not returned normally, so a child process or a query may go on. After a loss, such
-   *   work gets its lock delay: the confirmation then follows in the background.
    * @returns {Promise<{ mayStayHeld?: boolean, hasSession?: boolean }>} Says whether a withdrawal is unconfirmed.
    */
-  close(mayStillWork = false) {
+  close() {
     if (this.released) return this.#closed.promise;
     const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
     const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
-    const delayMs = mayStillWork && this.isLost ? Math.max(0, this.#endedAt + this.#lockDelayMs - now()) : 0;
+    const delayMs = Math.max(0, this.#confirmAt - now());
     const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
     // A session that the holder has given up may still live, and its interrupted work must not count as released.
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
     const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys, delayMs };
     this.released = true;
+    this.#enclosing = undefined;
     this.end("NOT_HOLDER", "it was released");
     if (!this.#isSettled) {
       this.#isRetained = true;

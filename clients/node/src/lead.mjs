@@ -34,8 +34,8 @@ async function runTerm(hold, work, stop) {
   try {
     return await runWhileHeld(hold, async (leader) => {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
-      if (hold.isOver() && outcome.status === "rejected") throw hold.reason; // the error of work is only a consequence
-      if (hold.isOver()) return { error: hold.reason, wasLost: true };
+      if (outcome.status === "rejected") hold.delayConfirmation(outcome.reason);
+      if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
     });
   } catch (error) {

@@ -114,7 +114,9 @@ export class EngineThread {
    * @param {number} id @param {boolean} isUrgent The session may need a keep-alive before the engine looks at it again.
    */
   reportTaken(id, isUrgent) {
-    if (isUrgent || !this.#takenGrants?.tryAdd(id, this.#listeners)) this.#send?.(id);
+    if (!isUrgent && this.#takenGrants?.tryAdd(id, this.#listeners)) return;
+    this.#takenGrants?.countMessage(1);
+    this.#send?.(id);
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */

@@ -2,10 +2,15 @@
 
 import assert from "node:assert";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../conch.mjs";
+import { Session } from "../src/engine/session.mjs";
 import { Watchdog, watchdogIntervalMs } from "../src/engine/watchdog.mjs";
+import { TakenGrants } from "../src/taken-grants.mjs";
 import { grant, session, startFakeNode, token } from "./fake-node.mjs";
 import { runProgram, until } from "./helpers.mjs";
 
@@ -82,6 +87,42 @@ describe("after a loss", { concurrency: true }, () => {
     });
   }
 
+  const fail = () => Promise.reject(new Error("aborted"));
+  const innerCalls = {
+    "under the lost lock": (client, outer, work) => client.lock("inner", { ...options, under: [outer] }, () => work().then(fail)),
+    "with its signal": (client, { signal }, work) => client.lock("inner", { ...options, signal }, () => work().then(fail)),
+    "that its signal aborts": (client, { signal }, work) => client.lock("inner", options, () => work().then(() => sleep(1, 0, { signal }))),
+    "of lead": (client, { signal }, work) => client.lead("inner", { ...options, signal }, () => work().then(fail)),
+    "of once": (client, { signal }, work) => client.once("inner", { ...options, signal, everyMs: 3_600_000 }, () => work().then(fail)),
+    async "of await using"(client, outer, work) {
+      const lock = await client.lock("inner", { ...options, under: [outer] });
+      await work().then(fail).finally(() => lock[Symbol.asyncDispose]());
+    },
+  };
+  for (const [name, call] of Object.entries(innerCalls)) {
+    test(`an exception releases an inner lock ${name} after the lock delay`, async (t) => {
+      const { node, client, lose } = await start(t, { planRun: () => plan });
+      const outer = await client.lock("outer", { ttlMs });
+      let lostAt;
+      const work = () => {
+        lostAt = performance.now();
+        node.handlers.planRun = () => ({ action: "SKIP" });
+        return lose(outer);
+      };
+      const released = until(() => node.sent("release", "resign", "closeSession").length).then(() => performance.now() - lostAt);
+      await assert.rejects(call(client, outer, work));
+      assert((await released) >= lockDelayMs, `the inner lock was released after ${await released} ms`);
+    });
+  }
+
+  test("close delays the confirmation for a lost lock without a function, and releases the others at once", async (t) => {
+    const { node, client, lose } = await start(t);
+    const [lost, held] = await Promise.all(["lost", "held"].map((name) => client.lock(name, { ttlMs, lockDelayMs: ttlMs })));
+    await lose(lost);
+    await client.close();
+    assert.deepEqual(node.sent("release").map(({ name }) => name), [held.name]);
+  });
+
   test("the caller gets its error at once, and only a return or a release confirms at once", async (t) => {
     const works = [
       [(lock) => lock.check(), 0],
@@ -119,6 +160,35 @@ describe("a blocked event loop", { concurrency: true }, () => {
     assert(Number((await runProgram(node, program)).stdout) > session);
     assert.equal(node.sent("cancelClaim")[0].session, session);
     assert(renewalsOf(node, session) <= 1, "only the keep-alive that precedes a slow grant may be sent");
+  });
+
+  test("withdraws a grant that it has not taken, so that no minimum hold time begins", async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), "conch-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const withdrawn = join(directory, "withdrawn");
+    const { node } = await start(t, { cancelClaim: () => writeFileSync(withdrawn, "") ?? {} });
+    const program = `
+      await client.get("key");
+      client.lock("job", { ttlMs: 2_000, atLeastMs: ${ttlMs} });
+      await null;
+      const isWithdrawn = () => require("node:fs").existsSync(process.env.WITHDRAWN);
+      for (let i = 0; i < 3_000 && !isWithdrawn(); i++) block(20);
+      process.exit(isWithdrawn() ? 0 : 1);`;
+    await runProgram(node, program, { env: { WITHDRAWN: withdrawn } });
+  });
+
+  test("does not withdraw an expired grant while the report that it was taken is unread", () => {
+    const takenGrants = new TakenGrants();
+    const host = { takenGrants, labels: {}, emit() {}, toCallerTime: (time) => time };
+    const engine = { host, dispatcher: { expireAt() {} }, renewals: { add() {}, remove() {} }, router: {}, emptySessions: new Set() };
+    const task = new Session(engine, { id: 1, operation: "acquire", name: "job", ttlMs, sessionTtlMs: ttlMs, claim: { name: "job" } });
+    task.close = () => assert.fail("the grant was withdrawn, although its work may have begun");
+    task.nextRequest();
+    task.receive("openSession", { session, acquire: { token } }, { life: 7 }, task.beganAt);
+    takenGrants.countMessage(1);
+    task.expire(task.deadline);
+    takenGrants.countMessage(-1);
+    assert.throws(() => task.expire(task.deadline), /was withdrawn/);
   });
 
   test("keeps a grant whose function has begun", async (t) => {
@@ -191,7 +261,9 @@ describe("beside a holder of the other kind", { concurrency: true }, () => {
     await assert.rejects(client.lock("outbox", { ttlMs }, assert.fail), rejection);
     assert.equal(node.sent("cancelClaim").length, 1);
     await client.elect("outbox", { ttlMs }, () => new Client(node.endpoint).lock("outbox", { ttlMs }, () => {}));
-    await runProgram(node, 'await client.lock("outbox", () => {});', { env: { CONCH_TOKEN: String(leaderToken) } });
+    for (const env of [{ CONCH_TOKEN: String(leaderToken) }, { CONCH_TOKEN: "5", CONCH_UNDER: `1 0a0b0c0d ${leaderToken} 5` }]) {
+      await runProgram(node, 'await client.lock("outbox", () => {});', { env });
+    }
   });
 
   test("a candidate and a job only warn", async (t) => {

@@ -67,6 +67,7 @@ export class Host {
     if (typeof batch === "number") {
       const task = this.tasks.get(batch);
       if (task instanceof Session) task.onTaken();
+      this.takenGrants?.countMessage(-1);
       return;
     }
     const { sentAt, commands } = batch;

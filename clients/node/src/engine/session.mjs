@@ -426,6 +426,7 @@ export class Session extends Task {
       if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() }, !this.isTaken);
       else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
     }
+    if (time >= this.deadline && !this.isTaken) return this.#withdrawUntakenGrant(time);
     const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
     if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: `${this.name}: no node has confirmed the write in time` });
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
@@ -433,6 +434,17 @@ export class Session extends Task {
     const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
     if (time >= forgetAt) this.finish("closed");
     return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
+  }
+
+  /**
+   * Withdraws an expired grant under which no work has begun, so that it starts neither its lock delay nor its minimum hold time.
+   * After a pause of the process, the timer can fire before the caller's report is read. It returns when to look again.
+   * @param {number} time
+   */
+  #withdrawUntakenGrant(time) {
+    if (this.engine.host.takenGrants?.hasUnreadMessages) return time;
+    this.close({});
+    return Infinity;
   }
 
   #describeExpiry() {
