@@ -4737,10 +4737,12 @@ function isOwnToken(token) {
   return ownTokens.has(token) || [CONCH_TOKEN, ...under].includes(String(token));
 }
 
-/** Returns an error with its chain of causes. @param {any} error */
+/** Returns an error with its chain of causes. If await using throws too, its error is wrapped. @param {any} error */
 function causesOf(error) {
   const causes = new Set();
-  for (let next = error; next && !causes.has(next); next = next.cause) causes.add(next);
+  for (let next = error; next && !causes.has(next); next = next.name === "SuppressedError" ? next.error : next.cause) {
+    causes.add(next);
+  }
   return causes;
 }
 
@@ -4800,6 +4802,7 @@ class Hold {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #takeBy = -Infinity; // after which too little of the session remains to begin work
   #endedAt = 0;
+  #innerLostAt = -Infinity; // when a hold under this hold was last lost
   #confirmAt = -Infinity; // before which the cluster must not hear that the work has stopped
   /** @type {{ under: Hold[], signal?: AbortSignal } | undefined} */
   #enclosing; // the options that lead to outer holds; dropped at the release, because each hold could keep all earlier holds
@@ -4937,12 +4940,22 @@ class Hold {
     this.#endedAt = now();
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
+    if (this.isLost) this.#reportLossToOuter(this.#endedAt);
     this.#decided.resolve();
     if (!this.#controller && !this.isLost) return;
     this.#context.runInAsyncScope(() => {
       this.#controller?.abort(this.reason);
       if (this.isLost) this.core.warn(`lost ${this.kind === "locks" ? "lock" : "leadership"} ${this.reason?.message}`, "LOST");
     });
+  }
+
+  /** Tells the outer holds when a loss has cancelled work that they protect too. @param {number} lostAt */
+  #reportLossToOuter(lostAt) {
+    for (const outer of this.#enclosing?.under ?? []) {
+      if (outer.#innerLostAt >= lostAt) continue;
+      outer.#innerLostAt = lostAt;
+      outer.#reportLossToOuter(lostAt);
+    }
   }
 
   /**
@@ -4976,16 +4989,16 @@ class Hold {
   }
 
   /**
-   * Notes that the work has not returned normally, so a child process or a query may go on. After the loss of this hold or of an outer
-   * hold, such work gets the lock delay to stop: close then confirms in the background.
-   * @param {unknown} [error] Of the work. Like the caller's signal, it can lead to an outer hold that the option under does not list.
+   * Notes that the work has not returned normally, so a child process or a query may go on. After the loss of this hold, or of an outer
+   * or inner hold, such work gets the lock delay to stop: close then confirms in the background.
+   * @param {unknown} [error] Of the work. Like the caller's signal, it can lead to a hold that no option under links to this hold.
    */
   delayConfirmation(error) {
     if (!this.wasUsed || !this.#enclosing) return;
     const { under, signal } = this.#enclosing;
     const causes = Array.from(causesOf(error), (cause) => holdsByReason.get(cause));
-    const outerCauses = causes.filter((hold) => !hold?.released); // an inner hold is released by now
-    for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...outerCauses]) {
+    this.#confirmAt = Math.max(this.#confirmAt, this.#innerLostAt + this.#lockDelayMs);
+    for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...causes]) {
       if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#endedAt + this.#lockDelayMs);
     }
   }

@@ -3946,6 +3946,7 @@ class _Hold(_HoldState):
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
         self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
         self.outer: List[_Hold] = []  # the holds of the enclosing with statements and of the option under, until this hold is closed
+        self.inner_lost_at = -math.inf  # when the loss of an inner hold last cancelled work inside this hold
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self.given_back = False
@@ -3999,10 +4000,16 @@ class _Hold(_HoldState):
         """Return which of this hold and its outer holds are lost. The program's own shutdown is no loss."""
         return [hold for hold in [self, *self.outer] if hold.is_lost() and hold._reasons["first"][0] != "CLOSED"]
 
+    def note_cancellation(self) -> None:
+        """Tell the outer holds when the loss of this hold, or of an inner hold, has cancelled work that they protect too."""
+        lost_at = max(self.inner_lost_at, self._ended_at if self in self.lost_holds() else -math.inf)
+        for hold in self.outer:
+            hold.inner_lost_at = max(hold.inner_lost_at, lost_at)
+
     def delay_confirmation(self) -> None:
         """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
-        if lost := self.lost_holds():
-            self.confirm_at = max([hold._ended_at for hold in lost]) + self.options.lock_delay
+        self.note_cancellation()  # the work may have found the loss before the cancellation arrived
+        self.confirm_at = max([self.inner_lost_at, *[hold._ended_at for hold in self.lost_holds()]]) + self.options.lock_delay
 
     def withdraw_at_exit(self) -> bool:
         """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
@@ -4366,6 +4373,7 @@ class _LossHandler:
             return
         options, task = hold.options, self._runner()
         if self.cancels and not hold.given_back:
+            hold.note_cancellation()
             if self.work:
                 self.work.cancel()
             elif isinstance(task, asyncio.Task):
@@ -4392,8 +4400,10 @@ class _LossHandler:
 def _loss_cancels(hold: _Hold) -> bool:
     """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it.
 
-    The loss of an outer hold cancels the same work, whatever the options of the inner hold are.
+    The loss of an outer or inner hold cancels the same work, whatever the options of this hold are.
     """
+    if hold.inner_lost_at > -math.inf:
+        return True
     return any([isinstance(each.on_loss, _LossHandler) and each.on_loss.cancels for each in [hold, *hold.lost_holds()]])
 
 

@@ -115,6 +115,31 @@ describe("after a loss", { concurrency: true }, () => {
     });
   }
 
+  const outerEnds = {
+    "the inner loss": { nest: (lockInner) => lockInner({}), isDelayed: true },
+    "another error": { nest: (lockInner, outer) => lockInner({ under: [outer] }).catch(fail), isDelayed: true },
+    "the error of await using": {
+      nest: (lockInner) => lockInner({}).catch((error) => Promise.reject(Object.assign(new Error(), { name: "SuppressedError", error }))),
+      isDelayed: true,
+    },
+    "a return": { nest: (lockInner, outer) => lockInner({ under: [outer] }).catch(() => {}), isDelayed: false },
+    "an error without a loss": { nest: fail, isDelayed: false },
+  };
+  for (const [name, { nest, isDelayed }] of Object.entries(outerEnds)) {
+    test(`an outer lock or leadership that ends with ${name} is released ${isDelayed ? "later" : "at once"}`, async (t) => {
+      for (const method of ["lock", "lead"]) {
+        const { node, client, lose } = await start(t);
+        const work = (lock) => lose(lock).then(fail);
+        const lockInner = (nesting) => client.lock("inner", { ttlMs, lockDelayMs: ttlMs, ...nesting }, work);
+        const stop = new AbortController();
+        const runOuter = (outer) => nest(lockInner, outer).finally(() => stop.abort());
+        await client[method]("outer", { ttlMs, lockDelayMs: ttlMs, signal: stop.signal }, runOuter).catch(() => {});
+        await client.get("key");
+        assert.deepEqual(node.sent("release", "resign").map((request) => request.name), isDelayed ? [] : ["outer"], method);
+      }
+    });
+  }
+
   test("close delays the confirmation for a lost lock without a function, and releases the others at once", async (t) => {
     const { node, client, lose } = await start(t);
     const [lost, held] = await Promise.all(["lost", "held"].map((name) => client.lock(name, { ttlMs, lockDelayMs: ttlMs })));

@@ -231,6 +231,60 @@ def test_the_loss_of_an_outer_lock_delays_the_release_of_an_inner_lock(name, out
     until(lambda: free(name + "/inner"))
 
 
+@pytest.mark.parametrize(
+    ("outer", "inner", "is_delayed"),
+    [
+        ("lock", "cancelled", True),
+        ("lead", "cancelled", True),
+        ("uncancelled", "cancelled", True),
+        ("lock", "acquired", True),
+        ("lock", "checked", True),
+        ("lock", "caught", False),
+        ("lock", "uncancelled", False),
+    ],
+)
+def test_the_loss_of_an_inner_lock_delays_the_release_of_an_outer_lock(name, outer, inner, is_delayed):
+    holds = []
+
+    async def lose(lock):
+        holds.append(lock._hold())
+        break_lock(lock)
+        if inner in ("checked", "uncancelled"):
+            until(lambda: not lock.locked())  # it blocks the event loop, so no cancellation arrives
+            lock.check()
+        await asyncio.sleep(TIMEOUT)
+
+    async def work(client, held):
+        holds.append(held._hold())
+        lock = client.lock(name + "/inner", cancel_on_loss=inner != "uncancelled")
+        if inner == "acquired":
+            await lock.acquire()
+            try:
+                await lose(lock)
+            finally:
+                await lock.release()
+        with contextlib.suppress(*[conch.Lost] * (inner == "caught")):
+            async with lock:
+                await lose(lock)
+
+    async def main():
+        async with conch.AsyncClient() as client:
+            with contextlib.suppress(conch.Lost):
+                if outer == "lead":
+                    await client.lead(name, lambda leader: work(client, leader), retry=False, lock_delay=600)
+                async with client.lock(name, lock_delay=600, cancel_on_loss=outer != "uncancelled") as held:
+                    await work(client, held)
+
+    asyncio.run(main())
+    successor = (conch.elect if outer == "lead" else conch.lock)(name)
+    assert successor.acquire(blocking=False) != is_delayed
+    if is_delayed:
+        assert holds[0].confirm_at == holds[1]._ended_at + 600
+        holds[0].confirm_at = _now()  # the lock delay is over
+        assert successor.acquire(timeout=TIMEOUT)
+    successor.release()
+
+
 def test_the_default_lock_delay_counts_from_the_loss(name):
     async def main():
         with raises("CLAIM_BROKEN"):

@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 import functools
 import inspect
+import math
 import os
 from typing import Any, Callable, Optional, Set
 
@@ -61,6 +62,7 @@ class _LossHandler:
             return
         options, task = hold.options, self._runner()
         if self.cancels and not hold.given_back:
+            hold.note_cancellation()
             if self.work:
                 self.work.cancel()
             elif isinstance(task, asyncio.Task):
@@ -87,6 +89,8 @@ class _LossHandler:
 def _loss_cancels(hold: _Hold) -> bool:
     """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it.
 
-    The loss of an outer hold cancels the same work, whatever the options of the inner hold are.
+    The loss of an outer or inner hold cancels the same work, whatever the options of this hold are.
     """
+    if hold.inner_lost_at > -math.inf:
+        return True
     return any([isinstance(each.on_loss, _LossHandler) and each.on_loss.cancels for each in [hold, *hold.lost_holds()]])

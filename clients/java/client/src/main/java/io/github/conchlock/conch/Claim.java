@@ -55,6 +55,10 @@ final class Claim {
   CompletableFuture<Void> lossLogged = CompletableFuture.completedFuture(null);
   /** When the holder learned of a loss that it had not asked for. */
   volatile long lostAt = Clock.NEVER;
+  /** When the loss of an inner lock last interrupted work under this lock. */
+  volatile long innerLostAt = Clock.NEVER;
+  /** When the last loss occurred before the holder's function ended with an exception. */
+  long interruptedAt = Clock.NEVER;
   /** When the timer releases a lock whose function has ended, but whose work may still run. */
   long releaseAt = Clock.NEVER;
   /** The lock was granted at the moment at which its caller gave up. */
@@ -303,8 +307,11 @@ final class Claim {
     return release;
   }
 
-  /** Leaves the release to the timer, one lock delay after the loss that has interrupted the holder's function. */
-  void releaseAfterDelay(long interruptedAt) {
+  /** Leaves the release to the timer, one lock delay after the loss, if a loss has interrupted the holder's function. */
+  void delayReleaseIfInterrupted() {
+    if (interruptedAt == Clock.NEVER || isClosing()) {
+      return;
+    }
     releaseAt = interruptedAt + spec.totalDelayMillis();
     user = null;
     if (Clock.now() >= releaseAt) {

@@ -208,6 +208,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   void releaseAfterFunction() {
     CompletableFuture<Void> lossLogged;
     synchronized (core) {
+      claim.delayReleaseIfInterrupted();
       lossLogged = claim.awaitsDelayedRelease() ? claim.lossLogged : null;
     }
     if (lossLogged == null) {

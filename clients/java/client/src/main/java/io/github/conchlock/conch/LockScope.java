@@ -2,6 +2,7 @@ package io.github.conchlock.conch;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.stream.LongStream;
 
 /** Runs a function under a lease on the current thread, and interrupts the thread if the lease is lost. */
 final class LockScope {
@@ -57,10 +58,10 @@ final class LockScope {
     try {
       result = work.call(lease);
     } catch (Error e) {
-      scope.delayReleaseIfInterrupted();
+      scope.noteInterruption();
       throw e;
     } catch (Exception e) {
-      scope.delayReleaseIfInterrupted();
+      scope.noteInterruption();
       boolean isForeignInterrupt = e instanceof InterruptedException && !scope.ownsInterrupt;
       LockLostException loss = scope.findLoss();
       if (loss == null || (e instanceof LockLostException && e.getMessage().equals(loss.getMessage()))) {
@@ -88,6 +89,9 @@ final class LockScope {
       claim.ended.thenRun(() -> {
         if (running && !claim.wasReleasedWhileHeld && !claim.transferring) {
           lost = true;
+          if (claim.lostAt != Clock.NEVER) {
+            reportLossToOuter(claim.lostAt);
+          }
           ownsInterrupt = !thread.isInterrupted();
           if (ownsInterrupt && thread == Thread.currentThread()) {
             thread.interrupt();
@@ -108,14 +112,22 @@ final class LockScope {
 
   /**
    * An exception after a loss does not show that the work has stopped: the interrupt may only have ended the wait for a child process
-   * or another thread. The loss of an enclosing lock interrupts the same work.
+   * or another thread. The loss of an enclosing or inner lock interrupts the same work.
    */
-  private void delayReleaseIfInterrupted() {
-    long lostAt = enclosingClaims().stream().filter(held -> held.involuntaryLoss() != null).mapToLong(held -> held.lostAt)
-        .min().orElse(Clock.NEVER);
+  private void noteInterruption() {
+    LongStream losses = enclosingClaims().stream().filter(held -> held.involuntaryLoss() != null).mapToLong(held -> held.lostAt);
+    long lostAt = LongStream.concat(losses, LongStream.of(claim.innerLostAt)).filter(time -> time != Clock.NEVER).max().orElse(Clock.NEVER);
     synchronized (claim.core) {
-      if (lostAt != Clock.NEVER && !claim.isClosing()) {
-        claim.releaseAfterDelay(claim.lostAt == Clock.NEVER ? lostAt : claim.lostAt);
+      claim.interruptedAt = lostAt;
+    }
+  }
+
+  /** Tells the locks that enclose this scope, or that the option under names, that a loss interrupts work under them. */
+  private void reportLossToOuter(long lostAt) {
+    for (LockScope scope = this; scope != null; scope = scope.outer) {
+      scope.claim.spec.heldClaims().forEach(named -> named.innerLostAt = lostAt);
+      if (scope != this) {
+        scope.claim.innerLostAt = lostAt;
       }
     }
   }

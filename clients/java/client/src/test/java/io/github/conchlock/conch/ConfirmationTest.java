@@ -66,6 +66,32 @@ class ConfirmationTest extends ClusterFixture {
     assertFalse(isFree(name));
   }
 
+  private void loseInnerLock() throws Exception {
+    conch.withLock(name + "inner", LONG_DELAY, inner -> {
+      breakLock(inner);
+      block();
+    });
+  }
+
+  @Test
+  void outerLockOfInterruptedWorkIsKeptToo() {
+    assertCode("CLAIM_BROKEN", () -> conch.withLock(name, LONG_DELAY, outer -> loseInnerLock()));
+    assertFalse(isFree(name));
+  }
+
+  @Test
+  void outerFunctionThatCatchesTheInnerLossReleasesAtOnce() throws Exception {
+    conch.withLock(name, LONG_DELAY, outer -> assertCode("CLAIM_BROKEN", this::loseInnerLock));
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void jobThatThrowsAfterAnInnerLossKeepsItsLock() {
+    JobOptions options = JobOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
+    assertCode("CLAIM_BROKEN", () -> conch.once(name, Schedule.every(Duration.ofDays(366)), options, (lease, run) -> loseInnerLock()));
+    assertFalse(isFree(name));
+  }
+
   @Test
   void jobThatThrowsAfterALossKeepsItsPlace() {
     JobOptions options = JobOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
