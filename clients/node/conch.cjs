@@ -4263,9 +4263,12 @@ async function pause(ms, signal, background) {
 /** Waits for the next turn of the event loop. It uses no timer, because a program's tests may have replaced all timers with fakes. */
 function nextTurn() {
   return new Promise((resolve) => {
-    const { port1 } = new node_worker_threads.MessageChannel();
-    port1.once("close", resolve); // In Deno, once does not return the port.
-    port1.close();
+    const { port1, port2 } = new node_worker_threads.MessageChannel();
+    port1.once("message", () => {
+      port1.close(); // Waiting for this event instead would hang in Bun.
+      resolve(undefined);
+    });
+    port2.postMessage(null);
   });
 }
 
