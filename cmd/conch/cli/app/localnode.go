@@ -155,7 +155,7 @@ func explainUnusedSocket(a *App) string {
 	switch data, err := coordinator.DescribeDataDir(dir); {
 	case errors.Is(err, fs.ErrPermission):
 		return "; to administer the node on this machine, use sudo"
-	case data.WasMember && !slices.Contains(data.Cells, a.Global.Cell):
+	case data.Node != "" && !slices.Contains(data.Cells, a.Global.Cell):
 		return "; to administer cell " + Quote(a.Global.Cell) + ", run the command on a node that hosts it (see conch cells ls)"
 	}
 	return ""
