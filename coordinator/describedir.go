@@ -16,6 +16,8 @@ type DataDirInfo struct {
 	// WasMember is true once a node has run in a cluster with this directory. It is false after a restore, and while a node waits for
 	// its cluster.
 	WasMember bool
+	// Directory is the ID under which other members know the directory, or 0 if it has no data.
+	Directory uint64
 	// Members lists the members that the node last knew, with their peer addresses.
 	Members []raftnode.Member
 	// IsRestored is set if the data comes from a backup or another node, and this node is its only member.
@@ -31,7 +33,7 @@ func DescribeDataDir(dir string) (DataDirInfo, error) {
 	members, _ := datadir.ReadMemberAddresses(disk.OS{}, dir) // only a member writes the file
 	info := DataDirInfo{
 		Node: owner.Name, Cells: append([]string{DefaultCell}, owner.Cells...), WasMember: len(members) > 0,
-		IsRestored: owner.HasImportedData && len(members) <= 1,
+		Directory: owner.Directory, IsRestored: owner.HasImportedData && len(members) <= 1,
 	}
 	for _, m := range members {
 		info.Members = append(info.Members, raftnode.Member{Name: m.Name, Address: m.Peer})

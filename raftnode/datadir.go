@@ -103,6 +103,8 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 type Owner struct {
 	Name  string
 	Cells []string // the cells of the managed groups whose data the directory has
+	// Directory is the random ID of the directory, or 0 if it has no data yet.
+	Directory uint64
 	// HasImportedData is set if the directory's first data came from a backup or from a leader, and not from a bootstrap.
 	HasImportedData bool
 }
@@ -111,7 +113,10 @@ type Owner struct {
 func ReadOwner(filesystem disk.FS, dir string) (Owner, error) {
 	d := &dataDir{fs: filesystem, path: dir}
 	identity, err := d.readIdentity()
-	owner := Owner{Name: identity.Name, HasImportedData: d.stored.Joined && len(d.stored.InitializedCells) > 0}
+	owner := Owner{Name: identity.Name}
+	if len(d.stored.InitializedCells) > 0 {
+		owner.Directory, owner.HasImportedData = identity.Directory, d.stored.Joined
+	}
 	for _, x := range d.stored.Incarnations {
 		if x.Begun && !x.Condemned {
 			owner.Cells = append(owner.Cells, x.Cell)

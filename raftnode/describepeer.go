@@ -4,29 +4,39 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 )
 
-// DescribePeer returns the members of another node's group, or none if that node has no group yet. ask sends one request to the node, as
-// [Transport.Ask] does. The request changes nothing there. An address is empty if the node does not report it.
-func DescribePeer(ask func(question []byte) ([]byte, error)) (members []Member, err error) {
+// PeerView is what another node knows about its group. It is empty if that node has no group yet.
+type PeerView struct {
+	Members     []Member // An address is empty if the node does not report it.
+	Directories []uint64 // the IDs of the data directories that the node has met, also those of former members
+}
+
+// DescribePeer returns another node's view. ask sends one request to the node, as [Transport.Ask] does. The request changes nothing there.
+func DescribePeer(ask func(question []byte) ([]byte, error)) (view PeerView, err error) {
 	question, err := json.Marshal(probeRequest{Stage: stageStarting, WantsAddresses: true})
 	if err != nil {
-		return nil, err
+		return view, err
 	}
 	text, err := ask(question)
 	if err != nil {
-		return nil, err
+		return view, err
 	}
 	var a probeResponse
 	if err := json.Unmarshal(text, &a); err != nil {
-		return nil, fmt.Errorf("raftnode: cannot decode a peer's response: %w", err)
+		return view, fmt.Errorf("raftnode: cannot decode a peer's response: %w", err)
 	}
 	for _, name := range a.Members {
 		m := Member{Name: name}
 		if i := slices.IndexFunc(a.MemberAddresses, func(s storedMember) bool { return s.Name == name }); i >= 0 {
 			m.Address = a.MemberAddresses[i].Address
 		}
-		members = append(members, m)
+		view.Members = append(view.Members, m)
 	}
-	return members, nil
+	for _, digits := range a.PeerDirectories {
+		id, _ := strconv.ParseUint(digits, 16, 64) // no directory has the ID 0
+		view.Directories = append(view.Directories, id)
+	}
+	return view, nil
 }

@@ -90,6 +90,15 @@ func (f *foregroundNodes) awaitHealthy(machine string, nodes int) {
 	waitFor(f.t, want+"s healthy on "+machine, func() bool { return strings.Contains(f.on(machine, "status", "--check"), want) })
 }
 
+// awaitRecorded waits until a node's data directory lists the given number of members, which it does within a second.
+func (f *foregroundNodes) awaitRecorded(machine string, nodes int) {
+	f.t.Helper()
+	f.awaitHealthy(machine, nodes)
+	waitFor(f.t, "the file of members on "+machine, func() bool {
+		return strings.Count(fileText(f.dir, machine+"/data/members"), `"name"`) == nodes
+	})
+}
+
 func (f *foregroundNodes) secretOf(machine string) string {
 	text, err := os.ReadFile(filepath.Join(f.dir, machine, "secret"))
 	must(f.t, err)
@@ -135,7 +144,7 @@ func TestInitAndJoinNeverTakeOverOrSplitACluster(t *testing.T) {
 	t.Parallel()
 	f, hosts := newForegroundNodes(t), []string{"127.0.0.2", "127.0.0.3"}
 	kill := f.start("init", "a", "n1", "", hosts[0])
-	f.awaitHealthy("a", 1)
+	f.awaitRecorded("a", 1)
 	secret := f.secretOf("a")
 	f.checkRefused("run conch join with that cluster's secret", "init", "b", "n2", "", hosts...)
 	f.checkRefused("has another cluster secret", "join", "b", "n2", certificates.NewSecret(), hosts...)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/testkit/tier"
@@ -37,7 +38,7 @@ func TestJoinTakesNoMembersNameAndLearnsClusterName(t *testing.T) {
 	f.start("join", "a", "n1", secret, hosts[0])
 	f.awaitHealthy("a", 1)
 	killB := f.start("join", "b", "n2", secret, hosts...)
-	f.awaitHealthy("b", 2)
+	f.awaitRecorded("b", 2)
 	f.start("join", "c", "n3", secret, hosts...)
 	f.awaitHealthy("c", 3)
 
@@ -63,10 +64,10 @@ func TestRepeatedCommandKeepsSettingsAndFoundsNoSecondCluster(t *testing.T) {
 	f.awaitHealthy("a", 1)
 	secret := f.secretOf("a")
 	f.start("join", "b", "n2", secret, hosts...)
-	f.awaitHealthy("a", 2)
+	f.awaitRecorded("a", 2)
 	killA()
 	killA = f.start("init", "a", "n1", "", hosts[0]) // The first command has only this host.
-	f.awaitHealthy("a", 2)
+	f.awaitRecorded("a", 2)
 	f.on("a", "snapshot", "save", "backup")
 	killA()
 
@@ -74,7 +75,7 @@ func TestRepeatedCommandKeepsSettingsAndFoundsNoSecondCluster(t *testing.T) {
 	f.editSettings("a", "rejoin = true", "rejoin = false")
 	edited := fileText(f.dir, "a/conch.toml")
 	killA = f.start("join", "a", "n1", "", hosts...)
-	f.awaitHealthy("a", 2)
+	f.awaitRecorded("a", 2)
 	if got := fileText(f.dir, "a/conch.toml"); got != edited {
 		t.Errorf("the repeated command has changed the settings from %q to %q", edited, got)
 	}
@@ -83,7 +84,16 @@ func TestRepeatedCommandKeepsSettingsAndFoundsNoSecondCluster(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(f.dir, "a/data")))
 	f.checkRefused("would form a second cluster", "init", "a", "n1", "", hosts[0])
 	f.on("a", "snapshot", "restore", "backup", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
-	f.checkRefused("the old cluster still runs", "join", "a", "n1", secret, hosts...)
+	f.checkRefused("belongs to a separate cluster", "join", "a", "n1", secret, hosts...)
+
+	// A restore drill has run the backup alone.
+	f.on("a", "snapshot", "restore", "backup", "--data-dir", "drill/data", "--name", "n3", "--peer", fmt.Sprint("127.0.0.4:", f.ports[1]))
+	kill := f.start("join", "drill", "n3", secret, "n3=127.0.0.4", "n4=127.0.0.5")
+	f.awaitRecorded("drill", 1)
+	kill()
+	f.checkRefused("belongs to a separate cluster", "join", "drill", "n3", secret, append(hosts, "127.0.0.4")...)
+	f.start("join", "drill", "n3", secret, "n3=127.0.0.4")
+	f.awaitRecorded("drill", 1)
 }
 
 func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
@@ -97,16 +107,23 @@ func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
 	kill()
 	f.on("a", "snapshot", "restore", "backup", "--data-dir", "b/data", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
 	kill = f.start("join", "b", "n1", mistyped, hosts...)
-	f.awaitHealthy("b", 1)
+	f.awaitRecorded("b", 1)
+	f.checkRefused("stop the node first", "join", "b", "n1", secret, hosts...)
 	kill()
+	setSecretAge := func(age time.Duration) {
+		must(t, os.Chtimes(filepath.Join(f.dir, "b/secret"), time.Time{}, time.Now().Add(-age)))
+	}
+	setSecretAge(48 * time.Hour)
+	f.checkRefused("belongs to a cluster with another secret", "join", "b", "n1", secret, hosts...)
+	setSecretAge(time.Hour)
 	kill = f.start("join", "b", "n1", secret, hosts...)
-	f.awaitHealthy("b", 1)
+	f.awaitRecorded("b", 1)
 	must(t, f.lock(url, "billing/x"))
-	if got := fileText(f.dir, "b/secret.replaced"); got != mistyped+"\n" {
+	if got := fileText(f.dir, "b/secret.replaced-1"); got != mistyped+"\n" {
 		t.Errorf("the file of the replaced secret has %d bytes, want the mistyped secret", len(got))
 	}
 	f.start("join", "c", "n2", secret, hosts...)
-	f.awaitHealthy("b", 2)
+	f.awaitRecorded("b", 2)
 	kill()
 	f.checkRefused("belongs to a cluster with another secret", "join", "b", "n1", mistyped, hosts...)
 }

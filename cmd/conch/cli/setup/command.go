@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -90,6 +91,13 @@ func (o *options) run(ctx context.Context, a *app.App, args []string) error {
 	if err != nil {
 		return err
 	}
+	if secret.replacesSaved {
+		kept, err := m.keepReplacedSecret()
+		if err != nil {
+			return fmt.Errorf("cannot keep the earlier cluster secret: %w", err)
+		}
+		a.NotifyAlways("replacing the cluster secret, so URLs of the earlier secret stop working; that secret is in %s", kept)
+	}
 	settings := m.chooseSettings(list, others)
 	changed, err := m.write(settings, secret)
 	if err != nil {
@@ -97,10 +105,6 @@ func (o *options) run(ctx context.Context, a *app.App, args []string) error {
 	}
 	if secret.isNew {
 		announceSecret(a, secret, m.secretFile)
-	}
-	if secret.replacesSaved {
-		a.NotifyAlways("replaced the cluster secret, so URLs of the earlier secret stop working; that secret is in %s",
-			m.secretFile+replacedSuffix)
 	}
 	if o.dir == "" {
 		return (&service{a: a, machine: m, hosts: list, others: others, settings: settings}).start(ctx, changed, secret.replacesSaved)

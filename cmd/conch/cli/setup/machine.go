@@ -135,11 +135,6 @@ func (m *machine) write(settings []config.Setting, secret clusterSecret) (change
 	if err != nil {
 		return false, app.UsageErrorf("%v", err)
 	}
-	if secret.replacesSaved {
-		if err := os.Rename(m.secretFile, m.secretFile+replacedSuffix); err != nil {
-			return false, fmt.Errorf("cannot keep the earlier cluster secret: %w", err)
-		}
-	}
 	if !secret.isSaved {
 		if err := m.saveSecret(secret.text); err != nil {
 			return false, fmt.Errorf("cannot save the cluster secret: %w", err)
@@ -156,6 +151,16 @@ func (m *machine) write(settings []config.Setting, secret clusterSecret) (change
 		return false, err
 	}
 	return true, atomicfile.Replace(target, []byte(text))
+}
+
+// keepReplacedSecret links the secret's file under a new name, which it returns.
+func (m *machine) keepReplacedSecret() (string, error) {
+	for n := 1; ; n++ {
+		name := fmt.Sprint(m.secretFile, ".replaced-", n)
+		if err := os.Link(m.secretFile, name); !errors.Is(err, fs.ErrExist) {
+			return name, err
+		}
+	}
 }
 
 // saveSecret writes the secret's file, which only the node's user and root can read.

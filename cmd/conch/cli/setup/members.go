@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -15,6 +16,8 @@ type memberCheck struct {
 	list    *hostList
 	machine *machine
 	members []raftnode.Member // none if no listed host belongs to a cluster
+
+	knowsThisData bool // a listed host has met this machine's data directory
 }
 
 // host checks the name and the cluster of the node that runs on a listed host.
@@ -36,22 +39,30 @@ func (c memberCheck) host(n node, s hostState, cluster string) error {
 
 // secondCluster refuses to start a cluster beside a running one. unlisted describes the hosts that only the earlier settings name.
 func (c memberCheck) secondCluster(unlisted []hostState) error {
-	data := c.machine.data
-	if data.WasMember {
-		return nil
+	if c.machine.data.Directory != 0 {
+		return c.sameCluster()
 	}
-	if data.IsRestored && len(c.members) > 0 {
-		return app.UsageErrorf("this machine has a restored backup, but the old cluster still runs, and nothing was changed: "+
-			"stop all its nodes first; to join the old cluster instead, empty %s", c.machine.dataDir)
-	}
-	i := slices.IndexFunc(unlisted, func(s hostState) bool { return len(s.members) > 0 })
+	i := slices.IndexFunc(unlisted, func(s hostState) bool { return len(s.Members) > 0 })
 	if i < 0 || len(c.members) > 0 {
 		return nil
 	}
-	c.members = unlisted[i].members
+	c.members = unlisted[i].Members
 	return app.UsageErrorf("node %s of this machine's earlier cluster still runs, so these hosts would form a second cluster with its "+
 		"secret, and nothing was changed: to join that cluster with an empty data directory, run %s; "+
 		"for a separate cluster, delete %s and run conch init", unlisted[i].name, c.addCommand(), c.machine.secretFile)
+}
+
+// sameCluster refuses to point a node with data at the hosts of another cluster, as after a restore. Members that joined while this node was
+// down have not met its directory, but know its name.
+func (c memberCheck) sameCluster() error {
+	data := c.machine.data
+	isListed := slices.ContainsFunc(c.members, func(m raftnode.Member) bool { return m.Name == data.Node })
+	if len(c.members) == 0 || c.knowsThisData || (isListed && len(data.Members) > 1) {
+		return nil
+	}
+	return app.UsageErrorf("this machine's data belongs to a separate cluster, and nothing was changed: to join the cluster of the other "+
+		"hosts, stop this node and empty %s; after a restore, first stop all nodes of the old cluster, and empty their data directories",
+		c.machine.dataDir)
 }
 
 // ownName refuses a name or an address of another member, unless that member is down and the list has all other members.
@@ -60,12 +71,16 @@ func (c memberCheck) ownName(probe func(address string) hostState) error {
 	named := slices.IndexFunc(c.members, func(m raftnode.Member) bool { return m.Name == self })
 	placed := slices.IndexFunc(c.members, func(m raftnode.Member) bool { return m.Address == address })
 	switch {
-	case c.machine.data.WasMember || named == placed:
+	case c.machine.data.Directory != 0 || named == placed:
 		return nil
 	case placed >= 0:
 		return app.UsageErrorf("this machine has the address of member %s, but the list of hosts makes it %s, and nothing was changed: run %s",
 			c.members[placed].Name, self, c.addCommand())
-	case len(probe(c.members[named].Address).members) > 0:
+	case c.members[named].Address == "":
+		return app.UsageErrorf("the list of hosts makes this machine %s, and the other nodes are too old to say whether that member runs, "+
+			"so nothing was changed: to add this machine, write NAME=HOST with a new name; to replace the member, first run %s on a node",
+			self, shellcmd.Format("conch members remove %s", self))
+	case len(probe(c.members[named].Address).Members) > 0:
 		return app.UsageErrorf("the list of hosts makes this machine %s, but that member is running at %s, and nothing was changed: "+
 			"to add this machine, run %s; to replace %[1]s, stop it first", self, c.members[named].Address, c.addCommand())
 	case slices.ContainsFunc(c.members, func(m raftnode.Member) bool { return !slices.Contains(namesOf(c.list.nodes), m.Name) }):

@@ -38,9 +38,9 @@ type otherHosts struct {
 type hostState struct {
 	isRunning     bool   // a node with this secret has responded
 	name, cluster string // from the node's certificate
-	members       []raftnode.Member
-	isReady       bool
-	err           error
+	raftnode.PeerView
+	isReady bool
+	err     error
 }
 
 // probeHosts asks the peer port of every other host, as the node will. It fails if a host has another secret or name, or if the list
@@ -74,13 +74,14 @@ func probeHosts(ctx context.Context, list *hostList, m *machine, secret clusterS
 		if !s.isRunning {
 			found.down = append(found.down, others[i])
 		}
-		if len(s.members) > len(found.members) {
-			found.members = s.members
+		if len(s.Members) > len(found.members) {
+			found.members = s.Members
 		}
 		found.hasCluster, found.clusterName = found.hasCluster || s.isReady, cmp.Or(found.clusterName, s.cluster)
 	}
 	check := memberCheck{list: list, machine: m, members: found.members}
 	for i, s := range states {
+		check.knowsThisData = check.knowsThisData || slices.Contains(s.Directories, m.data.Directory)
 		if err := check.host(others[i], s, cmp.Or(m.clusterName, found.clusterName)); err != nil {
 			return found, err
 		}
@@ -116,7 +117,7 @@ func (p prober) probeListed(ctx context.Context, list *hostList, n node) hostSta
 				"open TCP port %d between the nodes in the firewall, or correct --ports", n.host, list.peerPort)
 		}
 	}
-	s.isReady = len(s.members) > 0 && p.isReady(ctx, client)
+	s.isReady = len(s.Members) > 0 && p.isReady(ctx, client)
 	return s
 }
 
@@ -155,7 +156,7 @@ func (p prober) probePeerOnce(ctx context.Context, address string) (s hostState)
 	if len(leaf.URIs) > 0 {
 		s.cluster = leaf.URIs[0].Host
 	}
-	s.members, err = coordinator.AskMembers(ctx, p.tls, s.cluster, address)
+	s.PeerView, err = coordinator.AskMembers(ctx, p.tls, s.cluster, address)
 	switch {
 	case err != nil && len(state.PeerCertificates) > 1: // During a rotation, a node also proves itself under its other secret.
 		s.err = app.UsageErrorf("the node at %s is changing its cluster secret, and does not accept this one, so nothing was changed: "+

@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/secretfile"
 	"github.com/conch-lock/conch/internal/textfile"
 )
@@ -27,9 +29,6 @@ type clusterSecret struct {
 
 	replacesSaved bool // the machine's file has another secret, with which a restored node has started
 }
-
-// replacedSuffix ends the name of the file that keeps a replaced secret.
-const replacedSuffix = ".replaced"
 
 // chooseSecret returns the secret that the user has given, or else the machine's, or else a new one if mayCreate is set. A member
 // changes its secret this way only after a restore, where no other node could tell that the secret was mistyped.
@@ -63,13 +62,36 @@ func (m *machine) chooseSecret(ctx context.Context, a *app.App, mayCreate bool) 
 	switch {
 	case saved.isSaved && saved.ClusterKey() == given.ClusterKey():
 		return saved, nil
-	case saved.isSaved && m.data.IsRestored:
+	case saved.isSaved && !mayCreate && m.mayCorrectSecret(a.Now()):
 		given.replacesSaved = true
+		return given, m.checkStopped(ctx)
 	case saved.isSaved && m.data.WasMember:
 		return given, app.UsageErrorf("node %s belongs to a cluster with another secret, which is in %s, and nothing was changed. "+
 			"To change that secret, see \"Rotate the cluster secret\" in the manual", m.data.Node, m.secretFile)
 	}
 	return given, nil
+}
+
+// secretCorrectionTime is how long after it was saved the secret of a restored node may be replaced. Later, clients depend on that secret.
+const secretCorrectionTime = 24 * time.Hour
+
+// mayCorrectSecret reports whether the saved secret was just given to a restored node, which no other node has joined.
+func (m *machine) mayCorrectSecret(now time.Time) bool {
+	info, err := os.Stat(m.secretFile)
+	return err == nil && m.data.IsRestored && now.Sub(info.ModTime()) < secretCorrectionTime
+}
+
+// checkStopped fails if the node runs in the foreground, where this command cannot restart it.
+func (m *machine) checkStopped(ctx context.Context) error {
+	conn, err := coordinator.DialSocket(ctx, m.dataDir)
+	if err != nil {
+		return nil
+	}
+	_ = conn.Close()
+	if m.ownDir == "" {
+		return nil
+	}
+	return app.UsageErrorf("the node runs with another secret, and nothing was changed: to replace that secret, stop the node first")
 }
 
 // readSavedSecret returns the secret in the machine's file, or the zero value if the file is missing.

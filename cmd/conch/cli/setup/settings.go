@@ -61,7 +61,7 @@ func (m *machine) chooseSettings(list *hostList, others otherHosts) []config.Set
 		{Key: config.KeyListenPeer, Value: m.listenAddress(config.KeyListenPeer, list, list.peerPort)},
 		{Key: config.KeyInitialCluster, Value: cluster},
 	}
-	if _, isSet := m.settings[config.KeyRejoin]; !isSet || len(m.earlierNodes()) <= 1 {
+	if _, isSet := m.settings[config.KeyRejoin]; !isSet || len(m.earlierNodes()) <= 1 || size == 1 {
 		settings = append(settings, config.Setting{Key: config.KeyRejoin, Value: size > 1})
 	}
 	if name := cmp.Or(m.clusterName, others.clusterName, config.DefaultClusterName); name != config.DefaultClusterName {
