@@ -52,8 +52,8 @@ func (c memberCheck) secondCluster(unlisted []hostState) error {
 		"for a separate cluster, delete %s and run conch init", unlisted[i].name, c.addCommand(), c.machine.secretFile)
 }
 
-// sameCluster refuses to point a node with data at the hosts of another cluster, as after a restore. Members that joined while this node was
-// down have not met its directory, but know its name.
+// sameCluster refuses to point a node with data at the hosts of another cluster, as after a restore. Members that joined while this node
+// was down have not met its directory, but know its name.
 func (c memberCheck) sameCluster() error {
 	data := c.machine.data
 	isListed := slices.ContainsFunc(c.members, func(m raftnode.Member) bool { return m.Name == data.Node })
