@@ -33,6 +33,12 @@ func (r *helloRecorder) Write([]byte) (int, error)  { return 0, io.ErrClosedPipe
 
 // startNameRouter starts a router that passes TLS through to a node, but only for the server name localhost. It returns its address.
 func startNameRouter(t *testing.T, node string) string {
+	return startTCPProxy(t, true, func() (net.Conn, error) { return net.Dial("tcp", node) })
+}
+
+// startTCPProxy starts a proxy that passes TLS through to the connections from dial, and returns its address. With selectsByName, the
+// proxy accepts only the server name localhost.
+func startTCPProxy(t *testing.T, selectsByName bool, dial func() (net.Conn, error)) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	var running sync.WaitGroup
@@ -45,10 +51,10 @@ func startNameRouter(t *testing.T, node string) string {
 		recorder := &helloRecorder{Conn: client}
 		hello := tls.Server(recorder, &tls.Config{})
 		_ = hello.Handshake() // It fails after the client's hello, because the server has no certificate.
-		if hello.ConnectionState().ServerName != "localhost" {
+		if selectsByName && hello.ConnectionState().ServerName != "localhost" {
 			return
 		}
-		backend, err := net.Dial("tcp", node)
+		backend, err := dial()
 		if err != nil {
 			return
 		}
