@@ -84,12 +84,17 @@ func certificateFor(names ...string) (template x509.Certificate) {
 
 // newCACluster starts n1 to n3 on the hosts 127.0.0.11 to 127.0.0.13, each with a certificate for its own host.
 func newCACluster(t *testing.T) *caCluster {
+	return newCAClusterWith(t, func(_, host string) []string { return []string{host} })
+}
+
+// newCAClusterWith is like newCACluster, but takes the names in each node's certificate from a function.
+func newCAClusterWith(t *testing.T, certificateNames func(node, host string) []string) *caCluster {
 	c := &caCluster{t: t, ca: newTestCA(t)}
 	for i := 1; i <= 3; i++ {
 		c.members = append(c.members, c.newMember(fmt.Sprint("n", i), fmt.Sprint("127.0.0.1", i)))
 	}
 	for i, m := range c.members {
-		c.nodes = append(c.nodes, c.newNode(m, c.members, fmt.Sprint("127.0.0.1", i+1)))
+		c.nodes = append(c.nodes, c.newNode(m, c.members, certificateNames(m.Name, fmt.Sprint("127.0.0.1", i+1))...))
 		c.nodes[i].start()
 	}
 	for _, n := range c.nodes {
@@ -180,6 +185,33 @@ func TestNodeJoinsByItselfOnlyWithItsURIOrMemberHost(t *testing.T) {
 				if e := wait(); e != nil {
 					t.Errorf("the administrator's change failed: %v", e)
 				}
+			})
+		})
+	}
+}
+
+// A node's list lacks the leader's address after the leader has replaced another machine.
+func TestNodeJoinsAlthoughItListsOnlyFollowers(t *testing.T) {
+	withURI := func(node, host string) []string { return []string{host, "conch://conch/node/" + node} }
+	for _, change := range []string{"add", "replace"} {
+		t.Run(change, func(t *testing.T) {
+			testnet.RunVirtual(t, func(t *testing.T) {
+				c := newCAClusterWith(t, withURI)
+				leader := slices.IndexFunc(c.nodes, func(n *caNode) bool {
+					return n.defaultCell.loop.Group.Status().Leader == n.host.Self().Node
+				})
+				first, second := (leader+1)%3, (leader+2)%3
+				m := c.newMember("n4", "127.0.0.14")
+				list := []Member{c.members[first], c.members[second], m}
+				if change == "replace" {
+					_ = c.nodes[second].Close()
+					m.Name = c.members[second].Name
+					list = []Member{c.members[first], m}
+				}
+				n := c.newNode(m, list, withURI(m.Name, "127.0.0.14")...)
+				n.cfg.Rejoin = true
+				n.start()
+				n.awaitJoin()
 			})
 		})
 	}

@@ -143,14 +143,15 @@ func (p *Peers) Leave() {
 }
 
 // AsksToJoin handles a join request from a node without data: the leader adds the node, or lets it replace the member with the
-// same name. The joining node repeats its request, and sends it to every node of the cell.
+// same name. The joining node repeats its request, and sends it to every node that it knows. A follower forwards the request, because
+// the leader may have joined or moved since the node was configured.
 func (p *Peers) AsksToJoin(name, address string) {
 	q := &api.ChangeMemberRequest{Change: api.MemberChange_ADD_MEMBER, Node: name, Peer: address}
 	if voter, _ := Named(p.group.Status().Members, name); voter.ID != 0 {
 		q.Change = api.MemberChange_REPLACE_MEMBER
 	}
-	if p.CheckChange(q) == nil {
-		p.changes.execute(changeRequestID{from: p.self}, q)
+	if leader := p.cell.Leader(); leader != 0 && p.CheckChange(q) == nil {
+		p.changes.sendToLeader(leader, 0, q)
 	}
 }
 
@@ -181,9 +182,13 @@ func (cs *memberChanger) sendToLeader(leader raftnode.NodeID, number uint64, q *
 func (cs *memberChanger) handleRequest(from raftnode.NodeID, r *record.Reader) {
 	number, b := r.Uint(), r.Bytes()
 	q := &api.ChangeMemberRequest{}
-	if r.Err() == nil && q.UnmarshalVT(b) == nil && cs.CheckChange(q) == nil {
-		cs.execute(changeRequestID{from, number}, q)
+	if r.Err() != nil || q.UnmarshalVT(b) != nil || cs.CheckChange(q) != nil {
+		return
 	}
+	if number == 0 && q.GetChange() != api.MemberChange_REMOVE_MEMBER {
+		from = cs.self // Several followers forward the same join request, so all join requests share one ID, and run one at a time.
+	}
+	cs.execute(changeRequestID{from, number}, q)
 }
 
 // execute runs a membership change on the leader and sends the response. It ignores a request that is already running.

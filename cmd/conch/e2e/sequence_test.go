@@ -21,7 +21,7 @@ import (
 var keptSequenceSeeds = []uint64{
 	1,  // In version 1.7.0, a URL fails behind a router that selects by name.
 	6,  // The cluster starts with three nodes, and grows to five.
-	8,  // In version 1.7.0, a certificate for browsers ends every URL.
+	8,  // In version 1.7.0, a certificate for browsers ends every URL, and an emptied node cannot find a leader with a new address.
 	32, // In version 1.7.0, a new machine takes the name of a running member.
 	35, // In version 1.7.0, a URL from a workstation gets the previous key of a rotation.
 }
