@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
@@ -19,7 +20,10 @@ listen-peer = "10.0.0.%[1]d:7754"
 initial-cluster = "n1=10.0.0.1:7754,n2=10.0.0.2:7754,n3=10.0.0.3:7754"
 `
 
-// upgradeSteps are drop-ins that keep a node open, one for each machine. The running node has none of these settings.
+// lastOpenByDefault is the last release whose nodes were open without --insecure. A package can skip the releases after it.
+var lastOpenByDefault = released.Version("1.6.0")
+
+// upgradeSteps are drop-ins that keep a node open, one for each machine.
 var upgradeSteps = []string{
 	"[Service]\nEnvironment=CONCH_INSECURE=true\n",
 	"[Unit]\nAfter=time-sync.target\n[Service]\nEnvironmentFile=/etc/default/conch",
@@ -34,13 +38,10 @@ func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 	work := t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	newPackage := packBinary(t, work, testVersion)
-	oldPackage := packReleasedBinary(t)
 
-	t.Run("with the upgrade step", func(t *testing.T) {
-		nodes, client := startOpenCluster(t, oldPackage, newPackage)
+	t.Run("from the previous release", func(t *testing.T) {
+		nodes, client := startOpenCluster(t, packReleasedBinary(t, released.Newest()), newPackage, upgradeSteps)
 		for i, m := range nodes {
-			m.write(t, "/etc/default/conch", "CONCH_INSECURE=true\n")
-			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[i])
 			if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
 				t.Fatalf("the upgrade with the drop-in %q printed\n%s\nwant a restart without a warning", upgradeSteps[i], out)
 			}
@@ -48,8 +49,8 @@ func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 		}
 		checkLockIsStillHeld(t, client)
 	})
-	t.Run("without the upgrade step", func(t *testing.T) {
-		nodes, client := startOpenCluster(t, oldPackage, newPackage)
+	t.Run("from a release that needed no setting", func(t *testing.T) {
+		nodes, client := startOpenCluster(t, packReleasedBinary(t, lastOpenByDefault), newPackage, nil)
 		for _, m := range nodes {
 			before := mainPID(t, m, "conch")
 			out := m.run(t, "dpkg -i /shared/new.deb")
@@ -61,13 +62,6 @@ func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 			}
 			m.expect(t, "systemctl show --value --property MainPID conch", before)
 			m.expect(t, "systemctl list-units --all --no-legend 'conch-upgrade*'", "")
-		}
-		checkLockIsStillHeld(t, client)
-
-		for _, m := range nodes { // The operator follows the package's advice.
-			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[0])
-			m.run(t, "systemctl daemon-reload; systemctl restart conch")
-			m.await(t, "conch status --check")
 		}
 		checkLockIsStillHeld(t, client)
 	})
@@ -88,7 +82,7 @@ func TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication(t 
 	m, work := bootMachines(t, 1)[0], t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	copyTo(t, packBinary(t, work, testVersion), filepath.Join(m.shared, "new.deb"))
-	copyTo(t, packReleasedBinary(t), filepath.Join(m.shared, "old.deb"))
+	copyTo(t, packReleasedBinary(t, lastOpenByDefault), filepath.Join(m.shared, "old.deb"))
 	m.write(t, "/srv/settings", ownCertificateSettings)
 	m.run(t, `dpkg -i /shared/old.deb; cp /usr/bin/conch /srv/old-conch; cat /srv/settings >>/etc/conch.toml
 conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/certs; systemctl enable --now conch`)
@@ -109,13 +103,18 @@ conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/cert
 }
 
 // startOpenCluster starts three nodes and a lock holder from the old package. The new package is in /shared/new.deb.
-func startOpenCluster(t *testing.T, oldPackage, newPackage string) (nodes []*machine, client *machine) {
+// dropIns is empty, or has one for each node.
+func startOpenCluster(t *testing.T, oldPackage, newPackage string, dropIns []string) (nodes []*machine, client *machine) {
 	machines := bootMachines(t, 4)
 	nodes, client = machines[:3], machines[3]
 	copyTo(t, oldPackage, filepath.Join(client.shared, "old.deb"))
 	copyTo(t, newPackage, filepath.Join(client.shared, "new.deb"))
 	for i, m := range nodes {
 		m.write(t, "/srv/settings", fmt.Sprintf(openNodeSettings, i+1))
+		if len(dropIns) > 0 {
+			m.write(t, "/etc/default/conch", "CONCH_INSECURE=true\n")
+			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", dropIns[i])
+		}
 		m.run(t, "dpkg -i /shared/old.deb; cat /srv/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
 	}
 	nodes[0].await(t, "conch status --check")

@@ -23,7 +23,7 @@ func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
 	programs.Require(t, "dpkg")
 	root := scratchRoot(t)
 	copyTo(t, filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))
-	copyTo(t, packReleasedBinary(t), filepath.Join(root, "old.deb"))
+	copyTo(t, packReleasedBinary(t, released.Newest()), filepath.Join(root, "old.deb"))
 
 	const node = `
 ip link set lo up
@@ -58,11 +58,11 @@ ls /etc/conch.toml*`)
 	}
 }
 
-// packReleasedBinary builds the Debian package of the previous release, with that release's units and scripts, and returns its path.
+// packReleasedBinary builds the Debian package of a release, with that release's units and scripts, and returns its path.
 // It leaves the test in the release's source directory.
-func packReleasedBinary(t *testing.T) string {
+func packReleasedBinary(t *testing.T, old released.Release) string {
 	t.Helper()
-	old, work := released.Newest(), t.TempDir()
+	work := t.TempDir()
 	copyTo(t, old.NeedProgram(t), filepath.Join(work, "conch"))
 	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
 	t.Chdir(filepath.Join(old.NeedSource(t), "packaging"))
