@@ -126,7 +126,7 @@ def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options:
 
     retry: if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
 
-    The other options are the same as for elect.
+    The other options are the same as for elect. The timeout wait counts across failed campaigns, and starts again after each term.
 
     The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
