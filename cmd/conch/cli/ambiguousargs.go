@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/cli/locking"
+	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
+	"github.com/conch-lock/conch/cmd/conch/cli/runopts"
 )
 
 // checkAmbiguousArgs rejects a command line that cobra would misinterpret, and returns the command that the line selects. Cobra
@@ -22,7 +23,7 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if cmd.Name() == "help" && cmd.Parent() == root {
 		cmd, rest, _ = root.Find(rest)
 	}
-	if err := locking.CheckFenceArgument(rest); err != nil && app.TakesCommand(cmd) {
+	if err := runopts.CheckFenceArgument(rest); err != nil && app.TakesCommand(cmd) {
 		_ = cmd.ParseFlags(rest) // parse --output, which selects the format of the error
 		return cmd, err
 	}
@@ -44,10 +45,10 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if cmd.HasSubCommands() && !app.TakesCommand(cmd) {
 		return cmd, unknownCommand(cmd, wrong[0])
 	}
-	if flag := cmd.Flags().Lookup("cron"); flag != nil && locking.IsUnquotedCron(flag.Value.String()) {
-		return cmd, locking.UnquotedCronError(flag.Value.String())
+	if flag := cmd.Flags().Lookup("cron"); flag != nil && jobs.IsUnquotedCron(flag.Value.String()) {
+		return cmd, jobs.UnquotedCronError(flag.Value.String())
 	}
-	if err := checkMisplacedVerb(cmd, rest[words[0]], wrong, slices.ContainsFunc(rest, locking.IsScheduleFlag)); err != nil {
+	if err := checkMisplacedVerb(cmd, rest[words[0]], wrong, slices.ContainsFunc(rest, jobs.IsScheduleFlag)); err != nil {
 		return cmd, err
 	}
 	own = slices.DeleteFunc(slices.Clone(own), func(w string) bool { return w == "-h" || w == "--help" })

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/cmd/conch/cli/locking"
+	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/run"
 )
@@ -38,7 +38,7 @@ func supervisesPrograms(root *cobra.Command, args []string) bool {
 // runCommandLine parses args, runs the selected command with a, prints its error, and returns the exit code.
 func runCommandLine(a *app.App, args []string) int {
 	root := newRootCommand(a)
-	cmd, err := locking.ResolveOnceJobName(root, args)
+	cmd, err := jobs.ResolveOnceJobName(root, args)
 	selected, ownArgs, _ := root.Find(args) // cobra reports an unknown command later
 	err = cmp.Or(app.CheckSecretFileArgs(args), app.CheckClusterSecretArgs(selected, ownArgs), err)
 	root.SetArgs(protectNegativeNumbers(root, args))

@@ -1,2 +1,3 @@
-// Package jobs implements conch jobs, whose subcommands inspect and control the jobs of conch cron and conch once from any machine.
+// Package jobs implements the commands for periodic jobs: conch once and conch cron, which run them, and conch jobs, whose subcommands
+// inspect and control them from any machine.
 package jobs

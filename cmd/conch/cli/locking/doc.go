@@ -1,3 +1,2 @@
-// Package locking implements the commands for locks, elections and periodic jobs: conch lock, locks, token, fence, elect,
-// elections, once and cron.
+// Package locking implements the commands for locks and elections: conch lock, locks, token, fence, elect and elections.
 package locking

@@ -10,13 +10,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/runopts"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/sdk"
 )
 
 // electOptions holds the arguments and flags of conch elect.
 type electOptions struct {
-	runOptions
+	runopts.Options
 	run.Candidacy
 	shards int
 }
@@ -88,11 +89,11 @@ stop its work.`,
   conch elect web --listen-health :8008 --health-cmd ./check.sh -- ./serve   # behind a load balancer
   conch elect orders --shards 16 -- ./consume            # spread 16 leaders over all workers
   conch elect primary --value "$(hostname)"              # campaign without a command, and print state changes`,
-		Args: checkNameAndCommand,
+		Args: runopts.CheckNameAndCommand,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			r.Name, r.Cmd = args[0], args[1:]
 			r.Description = "leadership of " + r.Name
-			r.resolveTryAndWait(a.Cmd)
+			r.ResolveTryAndWait(a.Cmd)
 			r.WaitsForCluster = !r.HasWait && !r.Try && !r.Once && !app.IsFlagSet(a.Cmd, "timeout")
 			if err := r.check(); err != nil {
 				return err
@@ -100,16 +101,16 @@ stop its work.`,
 			if err := checkHealthFlags(a.Cmd, r.Health); err != nil {
 				return err
 			}
-			if err := r.checkFenceNesting(a); err != nil {
+			if err := r.CheckFenceNesting(a); err != nil {
 				return err
 			}
 			if a.Cmd.Flags().Changed("shards") {
 				if err := r.checkShards(a.Cmd); err != nil {
 					return err
 				}
-				return run.ElectShards(ctx, newProgram(a), r.Request, r.Candidacy, r.shards)
+				return run.ElectShards(ctx, runopts.NewProgram(a), r.Request, r.Candidacy, r.shards)
 			}
-			return run.Elect(ctx, newProgram(a), r.Request, r.Candidacy)
+			return run.Elect(ctx, runopts.NewProgram(a), r.Request, r.Candidacy)
 		}),
 	}
 	f := c.Flags()
@@ -131,7 +132,7 @@ stop its work.`,
 	f.DurationVar(&r.Health.Timeout, "health-timeout", sdk.DefaultHealthTimeout,
 		"time after which --health-cmd is killed and counts as failed")
 	f.IntVar(&r.Health.Failures, "health-failures", sdk.DefaultHealthFailures, "resign after `N` consecutive failures of --health-cmd")
-	r.addFlags(c, "leadership")
+	r.AddFlags(c, "leadership")
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if this candidate was not elected")
 	app.SetEnvVarName(f, "value", "CONCH_ELECT_VALUE")
 	app.SetEnvVarName(f, "shards", "CONCH_ELECT_SHARDS") // CMD gets CONCH_SHARDS, and may run conch elect itself.
@@ -154,7 +155,7 @@ func (r *electOptions) check() error {
 	case r.Aging != 0 && (r.Aging < sdk.MinAging || r.Aging > sdk.MaxAging):
 		return app.DurationOutOfRange("--aging", r.Aging, sdk.MinAging, sdk.MaxAging)
 	}
-	return r.runOptions.check()
+	return r.Options.Check()
 }
 
 // checkHealthFlags validates --listen-health and the flags of the health check.

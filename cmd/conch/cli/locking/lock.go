@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/runopts"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/sdk"
@@ -16,7 +17,7 @@ import (
 
 // lockOptions holds the arguments and flags of conch lock.
 type lockOptions struct {
-	runOptions
+	runopts.Options
 	run.Claim
 	and, or []string
 }
@@ -86,19 +87,19 @@ before another machine tries the lock, and then runs twice.`,
   conch lock db --and cache -- ./migrate           # acquire both locks atomically
   conch lock gpu0 --or gpu1 -- ./train             # acquire whichever lock is free first
   conch lock render --permits 1 --capacity 4 -- ./render frame.dat`,
-		Args: checkNameAndCommand,
+		Args: runopts.CheckNameAndCommand,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := r.resolve(a, args); err != nil {
 				return err
 			}
-			if err := r.checkFenceNesting(a); err != nil {
+			if err := r.CheckFenceNesting(a); err != nil {
 				return err
 			}
 			cfg, err := a.ClientConfig()
 			if err != nil {
 				return err
 			}
-			program := newProgram(a)
+			program := runopts.NewProgram(a)
 			program.HasCredential = cfg.CredentialFile != "" || cfg.GetCredential != nil || a.Global.Cert != ""
 			// Connect at once, so that the lock request and the check for an election share the next round trip.
 			program.Connect = func(ctx context.Context) (*sdk.Client, error) { return a.Dial(ctx, cfg) }
@@ -109,7 +110,7 @@ before another machine tries the lock, and then runs twice.`,
 	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
 	r.addClaimFlags(c)
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
-	r.addFlags(c, "lock")
+	r.AddFlags(c, "lock")
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if the lock was not acquired")
 	f.SetInterspersed(true)
 	app.DeclareAllVariables(c.Flags())
@@ -132,7 +133,7 @@ func (r *lockOptions) addClaimFlags(c *cobra.Command) {
 func (r *lockOptions) resolve(a *app.App, args []string) error {
 	r.Names, r.Any, r.Cmd = slices.Concat(args[:1], r.and, r.or), len(r.or) > 0, args[1:]
 	r.Description = "lock " + strings.Join(r.Names, " "+r.extraNamesFlag()+" ")
-	r.resolveTryAndWait(a.Cmd)
+	r.ResolveTryAndWait(a.Cmd)
 	if !r.IsWaitExplicit && app.IsOnCommandLine(a.Cmd, "timeout") { // Users of flock and consul lock expect this limit.
 		r.Wait, r.HasWait, r.WaitFlag = a.Global.Timeout, true, "--timeout"
 	}
@@ -187,5 +188,5 @@ func (r *lockOptions) check(cmd *cobra.Command) error {
 	case permits && (r.Permits < 1 || r.Capacity < r.Permits):
 		return app.UsageErrorf("--permits must be between 1 and --capacity (%d), got %d", r.Capacity, r.Permits)
 	}
-	return r.runOptions.check()
+	return r.Options.Check()
 }

@@ -1,4 +1,4 @@
-package locking
+package jobs
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/runopts"
 	"github.com/conch-lock/conch/cmd/conch/cronmail"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -164,7 +165,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	call := app.WithEnvironment(f.app, jobEnvironment(f.app, job))
 	call.Err = io.Discard
 	options := installOnceCommand(call)
-	if err := cmp.Or(CheckFenceArgument(job.Flags), app.CheckSecretFileArgs(job.Flags)); err != nil {
+	if err := cmp.Or(runopts.CheckFenceArgument(job.Flags), app.CheckSecretFileArgs(job.Flags)); err != nil {
 		return err
 	}
 	if err := call.Cmd.ParseFlags(job.Flags); err != nil {

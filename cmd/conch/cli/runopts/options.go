@@ -1,4 +1,5 @@
-package locking
+// Package runopts has the flags and checks that conch lock, elect and once share, and connects them to package run.
+package runopts
 
 import (
 	"fmt"
@@ -18,63 +19,33 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-const atLeastUsage = "block other clients for at least this long after acquiring, even if CMD exits sooner (at most 1h)"
-
 const defaultStale = 5 * time.Minute
-
-// commandTerminationHelp is the help text about signals and stopping CMD.
-const commandTerminationHelp = `Signals are forwarded to CMD's process group. In a terminal, CMD shares conch's process group, so
-Ctrl-C, prompts and pagers work as usual. If the lock is lost, CMD and all its child processes get
-SIGTERM immediately, and SIGKILL after --kill-after.
-
-After a loss, conch confirms the stop to the cluster as soon as all processes are gone, and the next
-holder starts. Without that confirmation, the cluster waits for the rest of --ttl and then for the lock
-delay (--lock-delay), so a crashed holder is replaced after --ttl plus the lock delay. If --lock-delay
-is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD is gone 0.5s before the
-lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up.
-
-For the cases in which two holders can still overlap, see docs/semantics.md.
-
-Conch cannot stop processes that run as another user (sudo) or under a daemon (docker run,
-systemd-run). If the lock is lost, conch reports the processes that it could not stop, until they
-exit. If CMD starts a process through a daemon such as Docker, pass all CONCH_ environment variables
-to that process, so that conch can find and report it.
-
-Background processes that CMD leaves behind are stopped one second after CMD exits (see --leftovers),
-and always if the lock is lost.
-
---on-contention signals only CMD, once it has a handler and has run for 1s. Without a handler, CMD and
-its children get the signal after 10s. Other conch once calls for the same job do not count as waiters.`
-
-// fenceHelp is the help text about --fence.
-const fenceHelp = `--fence does this for PostgreSQL; conch fence sql --help shows the setup. Conch advances the fence of
-each lock before CMD starts, and passes the token in PGOPTIONS and PGAPPNAME, which most drivers send
-without a change (see docs/fencing.md). Conch connects to CONCH_FENCE_URL, or else to DATABASE_URL if
-it is a PostgreSQL URL, or else with PGHOST and the other PG variables. If CMD uses a connection
-pooler, conch must use it too. If the fence cannot be advanced within a minute, or the lock protects no
-table, conch releases the lock and exits with code 126. --wait and --try also limit how long conch
-retries an unavailable database. Nested --fence commands must use one cell.`
 
 // leftoverPolicies maps the values of --leftovers to their policies.
 var leftoverPolicies = map[string]child.Leftovers{
 	"end": child.EndLeftovers, "wait": child.AwaitLeftovers, "leave": child.LeaveLeftovers,
 }
 
-// runOptions holds the flags that conch lock, elect and once share.
-type runOptions struct {
+// Options holds the flags that conch lock, elect and once share.
+type Options struct {
 	run.Request
-	labels    []string // the values of --label
+	LabelArgs []string // the values of --label
 	showArgs  bool
 	leftovers string
 
 	isFenceInvalid bool // --fence has a value other than true or false
 }
 
-// addFlags registers the shared flags. held is the noun for their help texts: "lock" or "leadership".
-func (r *runOptions) addFlags(c *cobra.Command, held string) {
+// WithoutCommand returns the options of a command that runs no program, and therefore does not call AddFlags.
+func WithoutCommand() Options {
+	return Options{leftovers: "end", Request: run.Request{StaleAfter: defaultStale}}
+}
+
+// AddFlags registers the shared flags. held is the noun for their help texts: "lock" or "leadership".
+func (r *Options) AddFlags(c *cobra.Command, held string) {
 	f := c.Flags()
 	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
-	f.StringArrayVar(&r.labels, "label", nil,
+	f.StringArrayVar(&r.LabelArgs, "label", nil,
 		"add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
 	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
 	f.Bool("quiet", false,
@@ -93,9 +64,9 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 		"how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s)")
 }
 
-// normalizeFence reads the value of --fence. It leaves the error to check, because the flag parser would quote the value, which may be
+// normalizeFence reads the value of --fence. It leaves the error to Check, because the flag parser would quote the value, which may be
 // a URL with a password.
-func (r *runOptions) normalizeFence(text string) (string, error) {
+func (r *Options) normalizeFence(text string) (string, error) {
 	isOn, err := config.ParseBool(text)
 	r.isFenceInvalid = err != nil
 	return strconv.FormatBool(isOn), nil
@@ -116,8 +87,8 @@ func CheckFenceArgument(args []string) error {
 	return nil
 }
 
-// check validates the shared flags without contacting the cluster.
-func (r *runOptions) check() error {
+// Check validates the shared flags without contacting the cluster.
+func (r *Options) Check() error {
 	if err := app.CheckTTL(r.TTL); err != nil {
 		return err
 	}
@@ -140,7 +111,7 @@ func (r *runOptions) check() error {
 		return app.DurationOutOfRange("--at-most", r.AtMost, 0, sdk.MaxAtMost)
 	}
 	r.Labels = app.ProcessLabels(r.Cmd, r.showArgs)
-	if err := app.ParseLabels(r.Labels, r.labels); err != nil {
+	if err := app.ParseLabels(r.Labels, r.LabelArgs); err != nil {
 		return err
 	}
 	var known bool
@@ -162,8 +133,8 @@ func (r *runOptions) check() error {
 	return nil
 }
 
-// checkFenceNesting rejects a --fence that conflicts with the --fence of an enclosing command.
-func (r *runOptions) checkFenceNesting(a *app.App) error {
+// CheckFenceNesting rejects a --fence that conflicts with the --fence of an enclosing command.
+func (r *Options) CheckFenceNesting(a *app.App) error {
 	if !r.Fence {
 		return nil
 	}
@@ -173,9 +144,9 @@ func (r *runOptions) checkFenceNesting(a *app.App) error {
 	return nil
 }
 
-// resolveTryAndWait decides between --try and --wait. If both are set, a flag on the command line overrides an environment
+// ResolveTryAndWait decides between --try and --wait. If both are set, a flag on the command line overrides an environment
 // variable.
-func (r *runOptions) resolveTryAndWait(cmd *cobra.Command) {
+func (r *Options) ResolveTryAndWait(cmd *cobra.Command) {
 	r.HasWait = cmd.Flags().Changed("wait")
 	if try, wait := app.IsOnCommandLine(cmd, "try"), app.IsOnCommandLine(cmd, "wait"); r.Try && r.HasWait && try != wait {
 		r.Try, r.HasWait = try, wait
@@ -183,8 +154,8 @@ func (r *runOptions) resolveTryAndWait(cmd *cobra.Command) {
 	r.IsWaitExplicit = r.Try || r.HasWait
 }
 
-// checkNameAndCommand validates arguments of the form NAME [-- CMD ARG…].
-func checkNameAndCommand(cmd *cobra.Command, args []string) error {
+// CheckNameAndCommand validates arguments of the form NAME [-- CMD ARG…].
+func CheckNameAndCommand(cmd *cobra.Command, args []string) error {
 	own := len(args)
 	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
 		own = dash
@@ -198,8 +169,8 @@ func checkNameAndCommand(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// newProgram returns the connection settings and output functions that package run needs.
-func newProgram(a *app.App) *run.Program {
+// NewProgram returns the connection settings and output functions that package run needs.
+func NewProgram(a *app.App) *run.Program {
 	return &run.Program{
 		Connect: a.ConnectOnFirstUse,
 		Timeout: a.Global.Timeout, Cell: a.Global.Cell, Endpoints: app.EndpointsVariable(a),

@@ -1,4 +1,4 @@
-package locking
+package jobs
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/runopts"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/bounds"
@@ -17,7 +18,7 @@ import (
 
 // onceOptions holds the arguments and flags of conch once.
 type onceOptions struct {
-	runOptions
+	runopts.Options
 	run.Job
 	scheduleFlags scheduleFlags
 	isCronRun     bool   // the value of cronRunFlag
@@ -25,11 +26,11 @@ type onceOptions struct {
 	allowRun      bool   // the value of --allow-run, which only conch cron reads
 }
 
-// OnceCommand returns the command conch once, with the given hidden subcommands.
-func OnceCommand(aliases []*cobra.Command) *cobra.Command {
+// OnceCommand returns the command conch once.
+func OnceCommand() *cobra.Command {
 	c := (&onceOptions{}).command()
 	c.AddCommand(onceRun())
-	for _, alias := range aliases {
+	for _, alias := range sharedWithOnce() {
 		alias.Hidden = true
 		c.AddCommand(alias)
 	}
@@ -91,7 +92,7 @@ To inspect or pause a job, use conch jobs.`,
 		Example: `  conch once backup --cron '30 2 * * *' --quiet -- ./backup.sh || echo "backup: exit code $?"
   conch once dump --cron @daily --attempts 3 --join -- ./dump.sh && conch once upload --cron @daily -- ./upload.sh
   conch jobs ls`,
-		Args: checkNameAndCommand,
+		Args: runopts.CheckNameAndCommand,
 		RunE: app.RunWithApp(r.run),
 	}
 	f := c.Flags()
@@ -113,7 +114,7 @@ func (r *onceOptions) addLockFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the lock stays held without contact to the cluster")
 	c.Flags().BoolVar(&r.KeepStderr, "keep-stderr", false, "like --keep-output, but only for standard error")
 	c.Flags().BoolVar(&r.KeepOutput, "keep-output", false, "if CMD fails, store the first and last 2 kB of both its output streams")
-	r.addFlags(c, "lock")
+	r.AddFlags(c, "lock")
 }
 
 func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error {
@@ -122,7 +123,7 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 	if err := r.check(a); err != nil {
 		return err
 	}
-	if err := r.checkFenceNesting(a); err != nil {
+	if err := r.CheckFenceNesting(a); err != nil {
 		return err
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {
@@ -134,12 +135,12 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
-		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
+		return run.CronCall(ctx, runopts.NewProgram(a), r.Request, r.Job)
 	}
 	if !r.Manual && !app.IsFlagSet(a.Cmd, "timeout") {
 		r.OutageWait = outageWait(r.Schedule, a.Now())
 	}
-	return run.Once(ctx, newProgram(a), r.Request, r.Job)
+	return run.Once(ctx, runopts.NewProgram(a), r.Request, r.Job)
 }
 
 func onceRun() *cobra.Command {
@@ -154,7 +155,7 @@ currently running, the command waits for that run to finish, and then runs the j
 For a job in a crontab, conch cron FILE --run NAME also applies the variables and flags of its line, and
 conch jobs run NAME does the same from any machine.`,
 		Example: "  conch once run backup -- ./backup.sh",
-		Args:    checkNameAndCommand,
+		Args:    runopts.CheckNameAndCommand,
 		RunE:    app.RunWithApp(r.run),
 	}
 	r.addLockFlags(c)
@@ -231,7 +232,7 @@ func (r *onceOptions) check(a *app.App) error {
 	if err := app.CheckName("NAME", r.Name); err != nil {
 		return err
 	}
-	if err := r.runOptions.check(); err != nil {
+	if err := r.Options.Check(); err != nil {
 		return err
 	}
 	if r.Labels[run.CallLabel] == "" && len(r.Labels) < bounds.Labels {
