@@ -35,19 +35,25 @@ func cutWord(text string) (word, rest string) {
 	return text[:end], strings.TrimLeftFunc(text[end:], isBlank)
 }
 
+// cutSchedule returns the fields of a line's schedule, and the text that follows them.
+func cutSchedule(line string) (expression, rest string) {
+	fields, rest := make([]string, scheduleFields), line
+	if strings.HasPrefix(line, "@") {
+		fields = fields[:1]
+	}
+	for i := range fields {
+		fields[i], rest = cutWord(rest)
+	}
+	return strings.TrimSpace(strings.Join(fields, " ")), rest
+}
+
 // parseScheduleAndCommand sets the Expression, the Command and the Input of a job.
 func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	if !scheduleStart.MatchString(line) {
 		return errors.New(`expected a job such as "30 2 * * * COMMAND", a variable such as "NAME=VALUE", or a comment that starts with #`)
 	}
-	fields, command := make([]string, scheduleFields), line
-	if line[0] == '@' {
-		fields = fields[:1]
-	}
-	for i := range fields {
-		fields[i], command = cutWord(command)
-	}
-	job.Expression = strings.TrimSpace(strings.Join(fields, " "))
+	expression, command := cutSchedule(line)
+	job.Expression = expression
 	if _, err := once.ParseCron(job.Expression, nil); err != nil {
 		return fmt.Errorf("invalid schedule %.80q: %w", job.Expression, err)
 	}

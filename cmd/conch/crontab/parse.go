@@ -38,6 +38,9 @@ type Job struct {
 	Input      string   // the command's standard input, which follows the first % without a backslash
 	Variables  []string // the NAME=VALUE entries above the line, in their order
 	Line       int      // counted from 1
+	File       string   // the path of the line's file
+	Crontab    string   // the value of --crontab-name, or ""
+	User       string   // the line's user column, or "" if the file has none
 	// Unsupported lists the settings that this machine cannot follow. [Machine.Resolve] adds those among the flags.
 	Unsupported []Unsupported
 
@@ -52,6 +55,9 @@ type Job struct {
 	RetryDelay time.Duration
 	// Connection is equal for jobs that reach the cluster with the same settings.
 	Connection string
+
+	hasLabel       bool   // the crontab is named, and a "# conch:" comment labels the job
+	generatedLabel string // the valid name that Ansible or Puppet has given the job, or ""
 }
 
 // Variable returns the value that the file gives a variable for this job.
@@ -122,11 +128,14 @@ var (
 
 // parser holds what earlier lines mean for the next line.
 type parser struct {
+	source    Source
 	machine   Machine
 	file      File
 	variables []string
 	nameLines map[string]int // the line that named each job
 	pending   *pendingName   // nil unless a name waits for its job
+	// generatedLabel is the name that Ansible or Puppet has given the next job, or "".
+	generatedLabel string
 	// timeZoneLine is the line that set TZ, until that variable has had its warning. Otherwise it is 0.
 	timeZoneLine int
 	// variableLines has the line that last set each variable.
@@ -140,10 +149,21 @@ type pendingName struct {
 	disabled bool     // a job's line follows as a comment
 }
 
-// Parse reads the text of a crontab. It continues after an invalid line, so that one check reports several errors.
-func Parse(text string, m Machine) File {
-	p := &parser{machine: m, nameLines: map[string]int{}, variableLines: map[string]int{}}
-	for i, line := range lineEnd.Split(strings.TrimSuffix(text, "\x1a"), -1) { // DOS programs end a file with Ctrl-Z.
+// Source is one file of a crontab.
+type Source struct {
+	Crontab string // the value of --crontab-name, or "" if each line must have a name
+	Path    string
+	Text    string
+}
+
+// Parse is ParseSource for a file in which each line must have a name.
+func Parse(text string, m Machine) File { return ParseSource(Source{Text: text}, m) }
+
+// ParseSource reads one file. It continues after an invalid line, so that one check reports several errors. The jobs of a named crontab
+// have provisional names until [NameJobs] has seen all its files.
+func ParseSource(s Source, m Machine) File {
+	p := &parser{source: s, machine: m, nameLines: map[string]int{}, variableLines: map[string]int{}}
+	for i, line := range lineEnd.Split(strings.TrimSuffix(s.Text, "\x1a"), -1) { // DOS programs end a file with Ctrl-Z.
 		if err := p.parseLine(i+1, line); err != nil {
 			p.fail(i+1, err)
 		}
@@ -185,9 +205,7 @@ func (p *parser) parseLine(number int, text string) error {
 	case nameComment.MatchString(line):
 		return p.parseName(number, nameComment.ReplaceAllString(line, ""))
 	case line[0] == '#':
-		if p.pending != nil && disabledJob.MatchString(line) {
-			p.pending.disabled = true
-		}
+		p.parseComment(line)
 		return nil
 	case assignment.MatchString(line):
 		return p.parseVariable(number, line)
@@ -208,6 +226,12 @@ func (p *parser) parseName(number int, text string) error {
 	}
 	if err := bounds.CheckName(words[0]); err != nil {
 		return fmt.Errorf("a job's name must be %w", err)
+	}
+	if crontab := p.source.Crontab; crontab != "" {
+		if err := checkLabel(crontab, words[0]); err != nil {
+			return err
+		}
+		words[0] = crontab + "/" + words[0]
 	}
 	p.pending.words = words
 	return nil
@@ -262,21 +286,23 @@ const typographic = "‘’‚“”„–—−"
 
 // parseJob reads a line with a schedule and a command.
 func (p *parser) parseJob(number int, line string) error {
-	name := p.pending
-	p.pending = nil
-	job := Job{Line: number, Variables: slices.Clip(p.variables)}
+	name, generatedLabel := p.pending, p.generatedLabel
+	p.pending, p.generatedLabel = nil, ""
+	job := Job{Line: number, File: p.source.Path, Crontab: p.source.Crontab, Variables: slices.Clip(p.variables)}
 	if err := p.parseScheduleAndCommand(&job, line); err != nil {
 		return err
 	}
 	switch {
-	case name == nil:
-		return errors.New(`the job has no name: put the comment "# conch: NAME" on the line above`)
-	case name.words == nil: // The comment has its own error.
+	case name == nil && job.Crontab == "":
+		return errors.New(`the job has no name: name the whole file with --crontab-name NAME, or put "# conch: NAME" on the line above`)
+	case name != nil && name.words == nil: // The comment has its own error.
 		return nil
-	case len(p.nameLines) == MaxJobs:
+	case len(p.file.Jobs) == MaxJobs:
 		return fmt.Errorf("the file has more than %d jobs: split it, and run one conch cron for each part", MaxJobs)
+	case name == nil:
+		return p.addUnlabeledJob(job, generatedLabel)
 	}
-	job.Name, job.Flags = name.words[0], name.words[1:]
+	job.Name, job.Flags, job.hasLabel = name.words[0], name.words[1:], job.Crontab != ""
 	if err := p.checkProgram(&job); err != nil {
 		return err
 	}
@@ -292,8 +318,16 @@ func (p *parser) addJob(job Job, nameLine int) error {
 		return fmt.Errorf("the name %q is already used in line %d: give each job its own name", job.Name, first)
 	}
 	p.nameLines[job.Name] = nameLine
-	if err := p.machine.Resolve(&job); err != nil {
+	if err := p.resolveJob(job); err != nil {
 		return fmt.Errorf("job %q: %w", job.Name, err)
+	}
+	return nil
+}
+
+// resolveJob checks a job's flags and settings, and adds the job to the file.
+func (p *parser) resolveJob(job Job) error {
+	if err := p.machine.Resolve(&job); err != nil {
+		return err
 	}
 	p.findUnsupported(&job)
 	p.file.Jobs = append(p.file.Jobs, job)

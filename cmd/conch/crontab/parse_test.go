@@ -139,7 +139,7 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 		t.Fatalf("the valid file has the warnings %v, want none", got.Warnings)
 	}
 	for _, tt := range []struct{ lines, want string }{
-		{"\n" + job, `error 3: the job has no name: put the comment "# conch: NAME"`},
+		{"\n" + job, `error 3: the job has no name: name the whole file with --crontab-name NAME, or put "# conch: NAME"`},
 		{name, `error 2: job "b" has no schedule and command`},
 		{"# conch: a\n" + job, `error 4: the name "a" is already used in line 2`},
 		{"# conch:\n" + job, "error 2: the job's name is missing"},

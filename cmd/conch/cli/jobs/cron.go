@@ -17,6 +17,7 @@ import (
 
 // cronOptions holds the flags of conch cron.
 type cronOptions struct {
+	name       string // the value of --crontab-name
 	check      bool
 	jobName    string // the value of --run
 	maxRunning int
@@ -66,6 +67,7 @@ exits with code 0. A second signal is forwarded to the commands.`,
 		RunE:    app.RunWithApp(o.run),
 	}
 	f := c.Flags()
+	f.StringVar(&o.name, "crontab-name", "", "run all lines on one replica at a time, as jobs under `NAME`; the lines need no names")
 	f.BoolVar(&o.check, "check", false, "only validate FILE, and print each job's next due times; needs no cluster")
 	f.StringVar(&o.jobName, "run", "", "run the job `NAME` now, even if it is paused or already ran, and exit with its code")
 	f.IntVar(&o.maxRunning, "max-running", 0, "run at most `N` jobs at a time on this replica (default: no limit)")
@@ -83,7 +85,10 @@ func (o *cronOptions) run(_ context.Context, a *app.App, args []string) error {
 	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:
 		return app.UsageErrorf("--max-running must be at least 1, got %d; for no limit, omit the flag", o.maxRunning)
 	}
-	file := &crontabFile{KnownVariables: app.ListVariables(a.Cmd.Root()), app: a, path: args[0], isCheck: o.check}
+	if err := crontab.CheckCrontabName(o.name); err != nil && app.IsFlagSet(a.Cmd, "crontab-name") {
+		return app.UsageErrorf("--crontab-name must be %v, got %s", err, app.Quote(o.name))
+	}
+	file := &crontabFile{KnownVariables: app.ListVariables(a.Cmd.Root()), app: a, path: args[0], name: o.name, isCheck: o.check}
 	if err := file.loadFirst(); err != nil {
 		return err
 	}

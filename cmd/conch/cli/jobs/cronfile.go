@@ -27,7 +27,8 @@ type crontabFile struct {
 	app.KnownVariables
 	app     *app.App
 	path    string
-	isCheck bool // the command is conch cron --check, which also prints notes, and fails for settings that are unsupported
+	name    string // the value of --crontab-name, or ""
+	isCheck bool   // the command is conch cron --check, which also prints notes, and fails for settings that are unsupported
 
 	isRegular bool   // the file can be read again, unlike a pipe
 	isPublic  bool   // all users may read the file
@@ -85,7 +86,11 @@ func (f *crontabFile) reload() (jobs []crontab.Job, isRejected bool) {
 
 // hasUnsupportedChanged reports whether the machine has changed for a file with unsupported settings, as when sendmail is installed.
 func (f *crontabFile) hasUnsupportedChanged() bool {
-	return f.unsupported != nil && !slices.Equal(crontab.Parse(f.text, f).Unsupported, f.unsupported)
+	return f.unsupported != nil && !slices.Equal(f.parse(f.text).Unsupported, f.unsupported)
+}
+
+func (f *crontabFile) parse(text string) crontab.File {
+	return crontab.ParseSource(crontab.Source{Crontab: f.name, Path: f.path, Text: text}, f)
 }
 
 func (f *crontabFile) read() (string, error) {
@@ -117,9 +122,14 @@ func (f *crontabFile) readError(err error) error {
 
 // use replaces the jobs by those of a text, and logs its warnings. If the text is invalid, use only returns the errors.
 func (f *crontabFile) use(text string) (problems []string) {
-	parsed := crontab.Parse(text, f)
+	parsed := f.parse(text)
 	for _, e := range parsed.Errors {
 		problems = append(problems, fmt.Sprintf("%s:%d: %s", f.path, e.Line, secretfile.RedactTokens(e.Text)))
+	}
+	if parsed.Errors == nil && f.name != "" {
+		if err := crontab.NameJobs(parsed.Jobs); err != nil {
+			problems = append(problems, err.Error())
+		}
 	}
 	if parsed.Errors == nil {
 		for _, w := range parsed.Warnings {
