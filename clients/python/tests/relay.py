@@ -131,6 +131,11 @@ class Relay:
     def reject(self, *arguments, **options):
         self.on_request = rejecting(*arguments, **options)
 
+    def push(self, event):
+        for client in self.clients[:]:
+            with contextlib.suppress(OSError):
+                client.send(MESSAGE, _encode("ServerFrames", {"responses": [event]}))
+
     def disconnect(self):
         for client in self.clients[:]:
             client.shut_down()

@@ -72,7 +72,7 @@ def test_a_redirect_keeps_the_order_of_the_listed_nodes(name, endpoint, relay, o
 
 
 def test_the_client_returns_to_the_first_node_that_serves_again(name, relay, other, monkeypatch):
-    monkeypatch.setattr(_router, "_RETURN_INTERVAL", 0.05)
+    monkeypatch.setattr(_router, "_MOVE_INTERVAL", 0.05)
     relay.cut()
     with conch.Client([relay.endpoint, other.endpoint]) as client, client.lock(name) as lock:
         relay.heal(rejecting("whoAmI", "NO_LEADER"))
@@ -85,7 +85,7 @@ def test_the_client_returns_to_the_first_node_that_serves_again(name, relay, oth
 
 
 def test_the_check_of_a_hung_first_node_delays_no_call(name, relay, other, monkeypatch):
-    monkeypatch.setattr(_router, "_RETURN_INTERVAL", 0.01)
+    monkeypatch.setattr(_router, "_MOVE_INTERVAL", 0.01)
     relay.cut()
     with conch.Client([relay.endpoint, other.endpoint]) as client:
         client.get(name)

@@ -100,13 +100,18 @@ export class Dispatcher {
     for (const task of this.tasks) task.reject(failure);
   }
 
-  /** Sends a log message to each client that has a task. @param {{ message: string, code?: string }} fields */
+  /** Sends a log message to each client that has a task. @param {{ message: string, code?: string, level?: string }} fields */
   log(fields) {
     for (const task of new Map(Array.from(this.tasks, (each) => [each.client, each])).values()) task.emit("log", fields);
   }
 
   oldestRequestAt() {
     return this.#inFlight.values().next().value?.sentAt ?? Infinity;
+  }
+
+  /** Whether all requests in flight may be sent again on another link. */
+  get mayRepeatRequests() {
+    return [...this.#inFlight.values()].every(({ task }) => task.isRepeatable);
   }
 
   /** When the next step is due. */

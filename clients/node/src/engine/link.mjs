@@ -45,6 +45,8 @@ export class Link {
   transferringUntil = -Infinity;
   /** The response to Hello. @type {Message | undefined} */
   hello;
+  /** The endpoint of the Raft leader; empty if it is unknown, or if the user has not listed it. */
+  leader = "";
   /** A node may have received requests. */
   hasSent = false;
 

@@ -4,9 +4,17 @@
 /** @import { Link } from "./link.mjs" */
 /** @import { Session } from "./session.mjs" */
 /** @import { Message } from "./types.mjs" */
-/** @typedef {{ sessions: Set<Session>, renewAt: number, checkAt: number }} Group */
+/** @typedef {{ sessions: Set<Session>, roundBeganAt: number, renewAt: number, checkAt: number }} Group */
 
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
+const gridSteps = 32; // in a third of the TTL
+const attachMs = 1; // that a new link may need for each session
+
+/** Returns the time since the last point of a grid of the wall clock, which all clients with this TTL share. @param {number} ttlMs */
+function sinceGridPointMs(ttlMs) {
+  const stepNs = BigInt(Math.round(ttlMs * 1e6)) / BigInt(3 * gridSteps); // in whole nanoseconds, or the grids would differ
+  return Number((BigInt(Math.floor(Date.now())) * 1_000_000n) % stepNs) / 1e6;
+}
 
 /**
  * Renews all sessions of one TTL together, three times in each TTL. The number of a keep-alive is the time of sending, so its
@@ -35,6 +43,11 @@ export class Renewals {
     return shortest;
   }
 
+  /** Whether a new link would attach all sessions long before a deadline. */
+  get canAttachInTime() {
+    return this.#sessions.size * attachMs < this.shortestTtlMs / 3;
+  }
+
   earliestDeadline() {
     let earliest = Infinity;
     for (const { deadline } of this.#sessions.values()) earliest = Math.min(earliest, deadline);
@@ -50,7 +63,7 @@ export class Renewals {
   add(session) {
     this.#sessions.get(session.sessionID)?.onSessionEnd("the cluster was rebuilt", true);
     this.#sessions.set(session.sessionID, session);
-    const group = this.#groups.get(session.ttlMs) ?? { sessions: new Set(), renewAt: Infinity, checkAt: Infinity };
+    const group = this.#groups.get(session.ttlMs) ?? { sessions: new Set(), roundBeganAt: -Infinity, renewAt: Infinity, checkAt: Infinity };
     this.#groups.set(session.ttlMs, group);
     group.sessions.add(session);
     this.renewBy(session, session.renewedAt + session.ttlMs / 3);
@@ -83,7 +96,7 @@ export class Renewals {
     this.#dueAt = Infinity;
     for (const [ttlMs, group] of this.#groups) {
       if (time >= group.renewAt) this.#renew(ttlMs, group, time);
-      else if (time >= group.checkAt) this.#repeatOverdue(ttlMs, group, time);
+      else if (time >= group.checkAt) this.#repeatOverdue(group, time);
       this.#dueAt = Math.min(this.#dueAt, group.renewAt, group.checkAt);
     }
     return this.#dueAt;
@@ -103,18 +116,18 @@ export class Renewals {
 
   /** @param {number} ttlMs @param {Group} group @param {number} time */
   #renew(ttlMs, group, time) {
-    group.renewAt = time + ttlMs / 3;
+    group.roundBeganAt = time;
+    group.renewAt = time + ttlMs / 3 - sinceGridPointMs(ttlMs); // so that a node wakes less often
     group.checkAt = time + ttlMs / 6;
     this.#dueAt = Math.min(this.#dueAt, group.checkAt);
     for (const session of group.sessions) session.warnIfInDoubt(time);
     this.#send([...group.sessions], time);
   }
 
-  /** A follower can lose a keep-alive with its leader. @param {number} ttlMs @param {Group} group @param {number} time */
-  #repeatOverdue(ttlMs, group, time) {
+  /** A follower can lose a keep-alive with its leader. @param {Group} group @param {number} time */
+  #repeatOverdue(group, time) {
     group.checkAt = Infinity;
-    const sentAt = group.renewAt - ttlMs / 3;
-    this.#send([...group.sessions].filter((session) => session.renewedAt < sentAt - 1), time);
+    this.#send([...group.sessions].filter((session) => session.renewedAt < group.roundBeganAt - 1), time);
   }
 
   /** @param {Session[]} sessions @param {number} time */

@@ -181,6 +181,10 @@ class _Dispatcher:
             return flight.sent
         return math.inf
 
+    def may_repeat_requests(self) -> bool:
+        """Report whether all requests in flight may be sent again on another link."""
+        return all(flight.operation != "resizeSemaphore" for flight in self._in_flight.values())
+
     def receive(self, link: _Link, response: _Message) -> None:
         """Handle a response or an event from the current link."""
         number = response.get("id", 0)

@@ -48,6 +48,7 @@ class _Link:
         # What the node has said.
         self.node = ""  # its name; empty until it has accepted Hello
         self.life = 0  # changes when the cell is restored or rebuilt; 0: unknown
+        self.leader = ""  # the endpoint of the Raft leader; empty if it is unknown, or if the user has not listed it
         self.heard = -math.inf  # when a part of the stream last arrived
         self.credential_expires = math.inf
         self.credential_expires_soon = False

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import math
+import time
 from typing import Dict, Iterable, List, Optional, Protocol
 
 from ._codec import _encode, _Message
 from ._link import _Link
 
 _MAX_KEEP_ALIVES = 1024  # sessions in one request, as the cluster allows
+_GRID_STEPS = 32  # in a third of the TTL
+_ATTACH_TIME = 0.001  # seconds that a new link may need for each session
 
 
 class _Renewable(Protocol):
@@ -35,7 +38,12 @@ class _Group:
     def __init__(self, ttl: float, now: float) -> None:
         self.sessions: Dict[_Renewable, bytes] = {}  # with the encoded ID
         self.round_began = now
-        self.due = now + ttl / 3
+        self.due = self.next_round = now + ttl / 3
+
+    def begin_round(self, ttl: float, now: float) -> None:
+        """Schedule the check and the next round. All clients round that down to one grid of the wall clock, so a node wakes less often."""
+        step = round(ttl * 1e9) // 3 // _GRID_STEPS  # in whole nanoseconds, or the grid would differ from that of other clients
+        self.round_began, self.due, self.next_round = now, now + ttl / 6, now + ttl / 3 - time.time_ns() % step / 1e9
 
 
 class _Renewals:
@@ -56,6 +64,10 @@ class _Renewals:
 
     def wants_standby(self) -> bool:
         return self._is_lasting
+
+    def can_attach_in_time(self) -> bool:
+        """Report whether a new link would attach all sessions long before a deadline."""
+        return len(self.sessions) * _ATTACH_TIME < self.shortest_ttl() / 3
 
     def add(self, session: _Renewable, now: float) -> None:
         former = self.sessions.get(session.id)
@@ -82,7 +94,7 @@ class _Renewals:
         """Start a round for each TTL, unless its last round began less than this part of the TTL ago."""
         for ttl, group in self._groups.items():
             if now - group.round_began >= min_age * ttl:
-                group.round_began, group.due = now, now + ttl / 6
+                group.begin_round(ttl, now)
                 self._send(link, [s for s in group.sessions if not s.skips_renewal()], now)
 
     def tick(self, link: Optional[_Link], now: float) -> float:
@@ -93,10 +105,10 @@ class _Renewals:
         due = math.inf
         for ttl, group in self._groups.items():
             if now >= group.due:
-                if now >= group.round_began + ttl / 3:
-                    group.round_began, group.due = now, now + ttl / 6
+                if now >= group.next_round:
+                    group.begin_round(ttl, now)
                 else:
-                    group.due = group.round_began + ttl / 3
+                    group.due = group.next_round
                 if link:  # a node loses the keep-alives that it has forwarded to a leader which then fails
                     unacknowledged = [s for s in group.sessions if s.acknowledged < group.round_began - 0.001]
                     self._send(link, [s for s in unacknowledged if not s.skips_renewal()], now)
