@@ -1,7 +1,7 @@
 // Package jobrecord defines the record of a periodic job, which is stored as JSON in the key once/NAME, and the rules for periods,
-// pauses and missed runs. Clients write the record through package sdk/once, whose comment explains the rules. Servers read the
-// record for metrics, warnings and the web UI. A record is untrusted input: limits.go limits its size before it is decoded, and every
-// count of periods has a limit.
+// pauses and missed runs. [Plan] decides for the callers of every language whether a run is due, and the comment of package sdk/once
+// explains its rules. Servers read the record for metrics, warnings and the web UI. A record is untrusted input: limits.go limits its
+// size before it is decoded, and every count of periods has a limit.
 //
 // Besides its runs and its pause, a record may have a declaration (declare.go), with which conch cron announces a schedule before the
 // schedule's first run. A run may have the failure that it has replaced (replaced.go). Both fields are optional, so neither decides

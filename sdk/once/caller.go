@@ -96,14 +96,15 @@ type Caller struct {
 	// that it has no replica.
 	Replica bool
 
-	state callState
-	skew  time.Duration // the clock skew that has moved the current call into another period, or 0
+	state   jobrecord.CallState
+	failure *Ending       // of the current call's latest run, if that has failed
+	skew    time.Duration // the clock skew that has moved the current call into another period, or 0
 }
 
 // Call runs the command if it is due in this period, and returns the Err of its last run. It returns a [*Skipped] if the command
 // is not due, and a [*ClockSkewError] if a wrong clock has moved the call into another period.
 func (c *Caller) Call() error {
-	c.state, c.skew = callState{}, 0
+	c.state, c.failure, c.skew = jobrecord.CallState{}, nil, 0
 	err := c.runUntilDone()
 	var skipped *Skipped
 	switch isSkipped := errors.As(err, &skipped); {
@@ -148,17 +149,11 @@ func (c *Caller) acquireLock() (Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	called := c.Now()
-	if r.Paused(cmp.Or(clock.Now, called)) {
-		return nil, &Skipped{Pause: r.Pause}
-	}
-	if c.Join {
+	switch step := jobrecord.Plan(&r, c.describe(clock), c.state); {
+	case step.Action == jobrecord.ActionPaused, !c.Join && step.Run != nil && step.Run.Token == holder:
+		return nil, c.skip(&r, step)
+	case c.Join:
 		c.joinPeriod(&r, c.Schedule.Called(began, clock.Now))
-		return c.Cell.Lock()
-	}
-	last := r.Last()
-	if last != nil && !c.mayRepeat(*last) && last.Token == holder && c.Schedule.Called(called, clock.Now).Before(last.End) {
-		return nil, c.skip(&r, called, clock.Now)
 	}
 	return c.waitForLock()
 }
@@ -166,113 +161,84 @@ func (c *Caller) acquireLock() (Lock, error) {
 // waitForLock queues for the job's lock. The call leaves the queue once it has nothing to run, unless it needs the result of another
 // caller's run.
 func (c *Caller) waitForLock() (Lock, error) {
-	if cell, ok := c.Cell.(Abortable); ok && !c.Extra && !c.Join && !c.state.hasFailed {
+	if cell, ok := c.Cell.(Abortable); ok && !c.Extra && !c.Join && c.failure == nil {
 		return cell.LockUnless(c.checkStillDue)
 	}
 	return c.Cell.Lock()
 }
 
-// checkStillDue returns a [*Skipped] if the job is paused, or if the period has a run that this call would not repeat.
+// checkStillDue returns the call's result if the call has nothing more to run.
 func (c *Caller) checkStillDue() error {
 	r, clock, err := c.readRecord()
 	if err != nil {
 		return nil // The call keeps its place, and reads the record again once it has the lock.
 	}
-	called := c.Now()
-	if r.Paused(cmp.Or(clock.Now, called)) {
+	if step := jobrecord.Plan(&r, c.describe(clock), c.state); step.Action != jobrecord.ActionWait {
+		return c.skip(&r, step)
+	}
+	return nil
+}
+
+// describe returns the planner's view of the caller, without the lock.
+func (c *Caller) describe(clock Clock) jobrecord.Call {
+	call := c.settings()
+	call.Called, call.Clock = c.Now(), clock
+	return call
+}
+
+// settings returns the part of describe that no clock affects.
+func (c *Caller) settings() jobrecord.Call {
+	call := jobrecord.Call{
+		Schedule: c.Schedule, Retry: c.Retry, Policy: jobrecord.RetryPolicy{Attempts: c.Attempts, MinDelay: c.RetryDelay},
+		Replica: c.Replica, Host: c.Host, User: c.User, Keeps: c.Keeps,
+	}
+	switch {
+	case c.Extra && c.Requested:
+		call.Trigger = jobrecord.TriggerRequest
+	case c.Extra:
+		call.Trigger = jobrecord.TriggerManual
+	}
+	return call
+}
+
+// skip returns the result of a call whose step ends it without a run.
+func (c *Caller) skip(r *Record, step jobrecord.Step) error {
+	c.skew = cmp.Or(step.Skew, c.skew)
+	switch {
+	case step.Action == jobrecord.ActionPaused:
 		return &Skipped{Pause: r.Pause}
+	case step.Run != nil:
+		return &Skipped{Run: *step.Run, Due: step.SkippedDue}
+	case c.Extra:
+		return ErrNone
 	}
-	run, due := r.Next(c.Schedule, c.Schedule.Called(called, clock.Now), c.retries())
-	if due && (run.Attempt == 1 || c.mayRepeat(*r.Last())) {
-		return nil
-	}
-	return c.skip(&r, called, clock.Now)
+	return ErrPeriodEnded
 }
 
-// skip returns the result of a call that the record's last run makes unnecessary.
-func (c *Caller) skip(r *Record, called, cluster time.Time) error {
-	c.noteSkew(called, cluster)
-	return &Skipped{Run: *r.Last(), Due: jobrecord.SkippedDue(r, c.Schedule, c.Schedule.Called(called, cluster))}
-}
-
-// noteSkew makes Call return a ClockSkewError if the skew between the two clocks moves the call into another period.
-func (c *Caller) noteSkew(called, cluster time.Time) {
-	if jobrecord.IsMovedBySkew(c.Schedule, called, cluster) {
-		c.skew = called.Sub(cluster)
-	}
-}
-
-// recordStart determines which run is due, and writes its start to the job's record. It returns the record as written.
+// recordStart writes the start of the run that is due to the job's record. It returns the record as written.
 func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 	r, clock, err := c.readRecord()
 	if err != nil {
 		return r, Run{}, err
 	}
-	called, now := c.Now(), clock.Now
-	if now.IsZero() {
-		now = lock.Since()
+	call := c.describe(clock)
+	call.Token, call.Since = lock.Token(), lock.Since()
+	step := jobrecord.Plan(&r, call, c.state)
+	if step.IsChanged {
+		err = writeRecord(lock, r)
 	}
-	run, err := c.dueRun(&r, called, now)
-	if errors.As(err, new(*Skipped)) && jobrecord.NoteSkip(&r, c.Schedule, c.Schedule.Called(called, now)) {
-		if errors.Is(writeRecord(lock, r), ErrChanged) { // After any other error, the result of the call still tells of the skip.
-			err = ErrChanged
-		}
+	if errors.Is(err, ErrChanged) || (err != nil && step.Action == jobrecord.ActionRun) { // A skip stands even if its note is missing.
+		return r, Run{}, err
 	}
-	if err != nil {
-		return r, run, err
+	c.state = step.State
+	switch step.Action {
+	case jobrecord.ActionRun:
+		c.skew = cmp.Or(step.Skew, c.skew)
+		return r, *step.Run, nil
+	case jobrecord.ActionWait:
+		return r, Run{}, backoffError(step.Delay)
 	}
-	run.Token, run.Host, run.User = lock.Token(), jobrecord.TruncateText(c.Host), jobrecord.TruncateText(c.User)
-	run.MaxAttempts = cmp.Or(max(c.Attempts, 0), run.MaxAttempts) // An extra run may have the limits of the retries that it interrupts.
-	run.RetryDelayMillis, run.Keeps = cmp.Or(c.RetryDelay.Milliseconds(), run.RetryDelayMillis), c.Keeps
-	if c.Extra && c.Requested {
-		run.Trigger = jobrecord.TriggerRequest
-	}
-	run.At(called, clock)
-	if !now.IsZero() {
-		run.Started = now.UTC()
-	}
-	if c.Replica {
-		jobrecord.PutFromReplica(&r, c.Schedule, run)
-	} else {
-		r.Put(c.Schedule, run)
-	}
-	err = writeRecord(lock, r)
-	if err == nil {
-		c.noteSkew(called, now)
-	}
-	return r, *r.Last(), err
-}
-
-// dueRun returns the run that the call may start. called is the caller's time, and now is the cluster's time, if known.
-func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
-	if c.Extra {
-		schedule, ok := jobrecord.ExtraSchedule(r, c.Schedule)
-		if !ok {
-			return Run{}, ErrNone
-		}
-		c.Schedule = schedule
-		jobrecord.ClearSkip(r)
-		return jobrecord.ExtraRun(r, c.Schedule, c.Schedule.Called(called, now)), nil
-	}
-	paused := r.Paused(cmp.Or(now, called))
-	run, due := r.Next(c.Schedule, c.Schedule.Called(called, now), c.retries())
-	isRetry := due && run.Attempt > 1 && run.Attempt > r.Last().Attempt // A restart keeps its number.
-	if isRetry && !c.mayRepeat(*r.Last()) {
-		due = false
-	}
-	switch bound := c.state.period; {
-	case bound != nil && (paused || !due || !run.Begin.Equal(bound.Begin)):
-		return run, c.boundResult(r, paused)
-	case c.state.hasFailed && !isRetry:
-		return run, errNoRetry
-	case paused:
-		return run, &Skipped{Pause: r.Pause}
-	case !due:
-		return run, c.skip(r, called, now)
-	case isRetry:
-		return run, c.checkBackoff(r, cmp.Or(now, called))
-	}
-	return run, nil
+	return r, Run{}, c.skip(&r, step)
 }
 
 // recordEnd writes how a run ended, and preserves the changes that operators made to the record r during the run. If the write

@@ -108,6 +108,18 @@ func (j *job) pause(t failer, d time.Duration) {
 	}
 }
 
+// endLastRun gives the last run an end that only conch once and conch cron record.
+func (j *job) endLastRun(t failer, cause string, attempt int) {
+	r, err := jobrecord.Parse(j.record)
+	if last := r.Last(); err == nil && last != nil {
+		last.Ended, last.Exit, last.Cause, last.Attempt = nil, nil, cause, attempt
+		j.record, err = r.Encode()
+	}
+	if err != nil {
+		t.Fatalf("changing the last run failed: %v", err)
+	}
+}
+
 func TestServerPlansWriteSameJobRecordsAsGoClient(t *testing.T) {
 	requests := []*api.PlanRunRequest{
 		weekdays(), {Cron: "*/5 * * * *", Tz: "Europe/Rome", GraceMs: 5000}, {Cron: "@daily", Tz: "Asia/Tokyo"},
@@ -123,6 +135,9 @@ func TestServerPlansWriteSameJobRecordsAsGoClient(t *testing.T) {
 			gap := rapid.SampledFrom([]time.Duration{0, 3 * time.Second, time.Hour, 24 * time.Hour, 100 * time.Hour}).Draw(t, "gap")
 			if rapid.IntRange(0, 4).Draw(t, "pause") == 0 {
 				planned.pause(t, 30*time.Hour)
+			}
+			if cause := rapid.SampledFrom([]string{"", "", jobrecord.CauseNotStarted, jobrecord.CauseExpired}).Draw(t, "cause"); cause != "" {
+				planned.endLastRun(t, cause, rapid.IntRange(1, 3).Draw(t, "attempt"))
 			}
 			planned.now, planned.exits = planned.now.Add(gap), rapid.SliceOfN(rapid.IntRange(0, 2), 0, 4).Draw(t, "exits")
 			local := *planned

@@ -20,6 +20,21 @@ const (
 	maxDuration = 100 * jobrecord.MaxEvery
 )
 
+// decodeCall validates a request, except for its state, and returns the planner's view of the caller.
+func decodeCall(q *api.PlanRunRequest, clock *api.CellClock) (c jobrecord.Call, err error) {
+	if err := checkRequest(q); err != nil {
+		return c, err
+	}
+	c = jobrecord.Call{
+		Retry: q.GetRetry(), Policy: jobrecord.RetryPolicy{Attempts: int(q.GetAttempts())},
+		Host: q.GetHost(), User: q.GetUser(), Token: q.GetToken(),
+		Called: time.UnixMilli(cmp.Or(int64(q.GetCalledUnixMs()), clock.GetUnixMs())),
+		Clock:  jobrecord.Clock{Now: time.UnixMilli(clock.GetUnixMs()), Moved: time.Duration(clock.GetMovedMs()) * time.Millisecond},
+	}
+	c.Schedule, err = decodeSchedule(q)
+	return c, err
+}
+
 // checkRequest validates the fields of a request, except for its schedule and state.
 func checkRequest(q *api.PlanRunRequest) error {
 	if err := bounds.CheckName(q.GetName()); err != nil {
@@ -75,28 +90,24 @@ func fromMillis(millis uint64) time.Duration { return time.Duration(millis) * ti
 // toMillis rounds up, so that a client that sleeps for the result does not wake up early.
 func toMillis(d time.Duration) uint64 { return uint64((d + time.Millisecond - 1).Milliseconds()) }
 
-// callState is what one call must remember between its requests. The client stores it as text.
-type callState struct {
-	periodUnixMillis int64  // the start of the only period for which the call may still run the job; 0 if the call is not bound yet
-	ownToken         uint64 // the token of the last run that the call was told to start, or 0
-	backedOffToken   uint64 // the token of the last run whose backoff the call was told to wait for, or 0
-}
-
+// stateFormat is the text in which a client stores its call's state: the start of the period in Unix milliseconds, and the two tokens.
 const stateFormat = "%d.%d.%d"
 
-func (s callState) String() string {
-	if s == (callState{}) {
+func formatCallState(s jobrecord.CallState) string {
+	if s.Period.Begin.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf(stateFormat, s.periodUnixMillis, s.ownToken, s.backedOffToken)
+	return fmt.Sprintf(stateFormat, s.Period.Begin.UnixMilli(), s.OwnToken, s.BackedOffToken)
 }
 
-func parseCallState(text string) (s callState, err error) {
+func parseCallState(text string) (s jobrecord.CallState, err error) {
 	if text == "" {
 		return s, nil
 	}
-	if _, err := fmt.Sscanf(text, stateFormat, &s.periodUnixMillis, &s.ownToken, &s.backedOffToken); err != nil {
+	var begin int64
+	if _, err := fmt.Sscanf(text, stateFormat, &begin, &s.OwnToken, &s.BackedOffToken); err != nil {
 		return s, errors.New("state: must be empty, or the state of the previous response")
 	}
+	s.Period = jobrecord.Period{Begin: time.UnixMilli(begin), End: time.UnixMilli(begin + 1)}
 	return s, nil
 }
