@@ -20,7 +20,7 @@ import (
 
 const (
 	// name is the lock or election of all workers and guides.
-	name         = "outbox"
+	name         = "billing/outbox"
 	rivalHost    = "rival-host"
 	pollInterval = 50 * time.Millisecond
 )

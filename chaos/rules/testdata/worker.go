@@ -1,5 +1,5 @@
 // Worker is a user's Go program with default settings and without a signal handler. The workers of all languages take the arguments
-// CALL WORK WAIT, and use the name "outbox".
+// CALL WORK WAIT, and use the name "billing/outbox".
 //
 // CALL is lock, lead, or background. With background, the lock call runs beside the main code, which reads a line: after "return" the
 // main code ends, and after "fail" it fails. WAIT is the timeout of the lock call in seconds, or 0. WORK is one of these:
@@ -64,7 +64,7 @@ func main() {
 		}
 		return
 	case "lead":
-		report(client.Lead(context.Background(), "outbox", w.work))
+		report(client.Lead(context.Background(), "billing/outbox", w.work))
 	default:
 		w.lock(wait)
 	}
@@ -78,7 +78,7 @@ func (w worker) lock(wait time.Duration) {
 	if wait > 0 {
 		options = append(options, sdk.WithWait(wait))
 	}
-	report(w.client.Do(context.Background(), "outbox", w.work, options...))
+	report(w.client.Do(context.Background(), "billing/outbox", w.work, options...))
 }
 
 func (w worker) work(ctx context.Context, _ sdk.Token) error {

@@ -50,7 +50,7 @@ async function report(pending) {
 }
 
 /** @param {number} seconds */
-const runLocked = (seconds) => report(client.lock("outbox", seconds ? { waitMs: 1000 * seconds } : {}, work));
+const runLocked = (seconds) => report(client.lock("billing/outbox", seconds ? { waitMs: 1000 * seconds } : {}, work));
 
 process.on("SIGUSR2", () => {
   say("hanging");
@@ -62,5 +62,5 @@ if (call === "background") {
   if (line === "fail") throw new Error("the main code fails");
   process.exit(0);
 }
-await (call === "lead" ? report(client.lead("outbox", work)) : runLocked(Number(wait)));
+await (call === "lead" ? report(client.lead("billing/outbox", work)) : runLocked(Number(wait)));
 createInterface({ input: process.stdin }).on("line", () => runLocked(2));

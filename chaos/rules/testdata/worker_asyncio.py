@@ -51,12 +51,12 @@ async def work(client: conch.AsyncClient) -> None:
 
 
 async def run_locked(client: conch.AsyncClient, wait: Optional[float]) -> None:
-    async with client.lock("outbox", wait=wait):
+    async with client.lock("billing/outbox", wait=wait):
         await work(client)
 
 
 async def lead(client: conch.AsyncClient) -> None:
-    await client.lead("outbox", lambda _: work(client))
+    await client.lead("billing/outbox", lambda _: work(client))
 
 
 async def report(call: Awaitable[None]) -> None:

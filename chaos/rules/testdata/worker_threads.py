@@ -40,7 +40,7 @@ def work(lock: conch.Claim) -> None:
 
 
 def run_locked(wait: Optional[float]) -> None:
-    with conch.lock("outbox", wait=wait) as lock:
+    with conch.lock("billing/outbox", wait=wait) as lock:
         work(lock)
 
 
@@ -62,7 +62,7 @@ def main() -> None:
         if input() == "fail":
             raise OSError("the main code fails")
         return
-    report(lambda: conch.lead("outbox", work) if CALL == "lead" else run_locked(float(WAIT) or None))
+    report(lambda: conch.lead("billing/outbox", work) if CALL == "lead" else run_locked(float(WAIT) or None))
     for _ in sys.stdin:
         report(lambda: run_locked(2))
 
