@@ -100,7 +100,7 @@ func (q *pauseRequest) apply(s *jobindex.StoredRecord, user string) ([]byte, err
 	case s.Paused(s.Now) && (!q.Resume || q.PauseID != pauseID(&s.Record, s.Now)):
 		return nil, errors.New(strings.TrimSuffix("the job has been paused meanwhile by "+s.Pause.User+": "+s.Pause.Reason, ": "))
 	case q.Resume:
-		jobrecord.EndPause(&s.Record, s.Now)
+		jobrecord.EndPause(&s.Record, s.Now, s.Running)
 	default:
 		jobrecord.StartPause(&s.Record, s.Now, time.Duration(q.ForMillis)*time.Millisecond, user, q.Reason)
 	}

@@ -169,7 +169,7 @@ func DescribeStop(run *Run) string {
 // NeedsRestart reports whether a call at t repeats the last run because its command never started. That uses up no attempt.
 func NeedsRestart(r *Record, s Schedule, t time.Time) bool {
 	last := r.Last()
-	if last == nil || last.Cause != CauseNotStarted {
+	if last == nil || last.Cause != CauseNotStarted || last.isFinal(r.Pause) {
 		return false
 	}
 	if last.Trigger != "" && last.Attempt > 1 { // The period has had its run, and nobody repeats a manual run.

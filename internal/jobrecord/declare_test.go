@@ -190,7 +190,7 @@ func TestPauseBeforeFirstRunCountsPeriodsAsPausedNotMissed(t *testing.T) {
 	StartPause(&r, friday.Add(-time.Minute), 0, "ops", "")
 	r = reparse(t, r)
 	checkMonitoring(t, r, friday.Add(3*day), endOfTime, false, 0)
-	EndPause(&r, friday.Add(3*day+time.Hour))
+	EndPause(&r, friday.Add(3*day+time.Hour), false)
 	checkMonitoring(t, reparse(t, r), friday.Add(3*day+2*time.Hour), friday.Add(4*day), false, 0)
 
 	r = declared
@@ -207,7 +207,7 @@ func TestPauseAfterScheduleChangeCausesNoMissedPeriods(t *testing.T) {
 	callAt(t, &r, cronIn(t, "0 0 1 * *", "UTC"), friday)
 	declareAt(t, &r, "0 0 * * *", friday.Add(time.Hour))
 	StartPause(&r, friday.Add(2*time.Hour), 0, "ops", "")
-	EndPause(&r, friday.Add(3*day+time.Hour))
+	EndPause(&r, friday.Add(3*day+time.Hour), false)
 	checkMonitoring(t, reparse(t, r), friday.Add(3*day+2*time.Hour), friday.Add(4*day), false, 0)
 }
 

@@ -29,7 +29,7 @@ func ExtraRun(r *Record, s Schedule, t time.Time) Run {
 		Trigger:      TriggerManual,
 		scheduledEnd: ScheduledEnd(last),
 	}
-	if !run.Done && !r.Paused(t) && last.isRetryExpected(s.Every, t) { // Otherwise the mere start of this run would raise an alert.
+	if !run.Done && last.isRetryExpected(r.Pause, s.Every, t) { // Otherwise the mere start of this run would raise an alert.
 		run.MaxAttempts, run.RetryDelayMillis = last.MaxAttempts, last.RetryDelayMillis
 	}
 	return run

@@ -1,6 +1,9 @@
 package jobrecord
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Pause is a time during which scheduled calls skip the job. A period that overlaps a pause does not count as missed.
 type Pause struct {
@@ -43,9 +46,13 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 	r.Pause = &p
 }
 
-// EndPause resumes a paused job. The record keeps the ended pause until the next run, which needs it to count missed periods.
-func EndPause(r *Record, now time.Time) {
+// EndPause resumes a paused job. running says that the last run still holds its lock; otherwise that run gets no retry. The record keeps
+// the ended pause until the next run, which needs it to count missed periods.
+func EndPause(r *Record, now time.Time, running bool) {
 	last := r.Last()
+	if last != nil && last.failed(running) {
+		last.Done = true
+	}
 	if last == nil || now.Before(last.End) { // The pause has covered no period without a run.
 		r.restartDeclaration(now) // Without the pause, the declared due times that it has covered would count as missed.
 		r.Pause = nil
@@ -54,6 +61,12 @@ func EndPause(r *Record, now time.Time) {
 	p := *r.Pause
 	p.Until, p.legacyUntil = now.UTC(), last.End
 	r.Pause = &p
+}
+
+// isFinal reports whether no attempt may follow a run, whatever its result. pause is the record's pause, or nil. A pause drops the retries
+// of a run that has ended before the pause's end, or whose end is unknown, and they stay dropped after a pause has expired.
+func (r *Run) isFinal(pause *Pause) bool {
+	return r.Done || (pause != nil && cmp.Or(ScheduledEnd(r), r.endOrStart()).Before(pause.Until))
 }
 
 // newRun returns the first run of period p, after the given number of periods without a run. It divides those periods into missed

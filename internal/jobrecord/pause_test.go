@@ -56,7 +56,7 @@ func TestPausedJobIsSkippedByCurrentAndOlderClientVersions(t *testing.T) {
 				StartPause(&r, now, d, "ann", "")
 				pausedUntil, paused[period] = r.Pause.Until, true
 			case action == "resume" && isPaused:
-				EndPause(&r, now)
+				EndPause(&r, now, false)
 				pausedUntil = now
 			case action == "call" && !isPaused:
 				var run Run

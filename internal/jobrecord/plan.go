@@ -75,7 +75,8 @@ func Plan(r *Record, c Call, state CallState) Step {
 		return step
 	}
 	if last := r.Last(); isRetryOf(run, last) && last.Token != state.BackedOffToken {
-		if step.Delay = c.Policy.Remaining(r, c.Schedule, c.now()); step.Delay > 0 {
+		step.Delay = c.Policy.Remaining(r, c.Schedule, c.now())
+		if step.Delay > 0 {
 			step.State.Period, step.State.BackedOffToken = last.Period, last.Token
 			return step
 		}
@@ -143,10 +144,11 @@ func (c Call) planSkip(r *Record, state CallState) Step {
 
 // planExtraRun plans a manual run. A job whose periods are unknown gets none.
 func (c Call) planExtraRun(r *Record) Step {
-	var isKnown bool
-	if c.Schedule, isKnown = ExtraSchedule(r, c.Schedule); !isKnown {
+	schedule, isKnown := ExtraSchedule(r, c.Schedule)
+	if !isKnown {
 		return Step{Action: ActionDone}
 	}
+	c.Schedule = schedule
 	ClearSkip(r)
 	run := ExtraRun(r, c.Schedule, c.Time())
 	run.Trigger = c.Trigger
@@ -167,5 +169,6 @@ func (c Call) planRun(r *Record, run Run) Step {
 	} else {
 		r.Put(c.Schedule, run)
 	}
-	return Step{Action: ActionRun, Run: r.Last(), Skew: c.skew(), IsChanged: true, State: CallState{Period: run.Period, OwnToken: run.Token}}
+	state := CallState{Period: run.Period, OwnToken: run.Token}
+	return Step{Action: ActionRun, Run: r.Last(), Skew: c.skew(), IsChanged: true, State: state}
 }

@@ -49,7 +49,7 @@ func TestRestoreRecordsUnknownOutcomeSoThatJobAlertsAndDoesNotRepeat(t *testing.
 						t.Fatalf("Paused = %t, want %t", !tt.isPaused, tt.isPaused)
 					}
 					if tt.isPaused {
-						EndPause(&r, now)
+						EndPause(&r, now, false)
 					}
 					if got := DescribeResult(r.Last(), false); got != tt.wantResult {
 						t.Errorf("the last run is %q, want %q", got, tt.wantResult)

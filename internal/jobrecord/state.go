@@ -78,12 +78,12 @@ func (s *Summary) IsRetrying(now time.Time, running bool) bool {
 	if !last.failed(running) {
 		return last.Attempt > 1 && last.Attempt <= last.MaxAttempts
 	}
-	return last.isRetryExpected(s.Every, now)
+	return last.isRetryExpected(s.Pause, s.Every, now)
 }
 
 // isRetryExpected reports whether another attempt should still follow a failed run. every is the job's shortest period.
-func (r *Run) isRetryExpected(every time.Duration, now time.Time) bool {
-	return r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.backoffEnd(every).Add(maxRetryLateness))
+func (r *Run) isRetryExpected(pause *Pause, every time.Duration, now time.Time) bool {
+	return !r.isFinal(pause) && r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.backoffEnd(every).Add(maxRetryLateness))
 }
 
 // backoffEnd returns from when another attempt may follow a failed run.
@@ -94,7 +94,7 @@ func (r *Run) backoffEnd(every time.Duration) time.Time {
 // NextAttempt returns from when the last run is expected to be repeated. ok is false if no further attempt is expected.
 func (s *Summary) NextAttempt(now time.Time, running bool) (at time.Time, ok bool) {
 	last := s.Last()
-	if last == nil || !last.failed(running) || last.Done || s.Paused(now) || !last.isRetryExpected(s.Every, now) {
+	if last == nil || !last.failed(running) || !last.isRetryExpected(s.Pause, s.Every, now) {
 		return time.Time{}, false
 	}
 	at = last.backoffEnd(s.Every)

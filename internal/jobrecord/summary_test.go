@@ -78,7 +78,7 @@ func TestLateJobIsLateAgainAfterPause(t *testing.T) {
 			if got := problemAt(t, r, now, false); got != "" {
 				t.Errorf("during the pause, Problem = %q, want none", got)
 			}
-			EndPause(&r, now.Add(time.Minute))
+			EndPause(&r, now.Add(time.Minute), false)
 			now = now.Add(time.Hour)
 			if got := problemAt(t, r, now, false); !strings.HasPrefix(got, "is late for its run of 2027-01-02") {
 				t.Errorf("after the pause (earlier run: %t), Problem = %q, want the job late for January 2", hasRun, got)

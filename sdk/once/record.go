@@ -84,7 +84,7 @@ type Record = jobrecord.Record
 //	Exit        *int       // the exit code; nil if unknown
 //	Called      time.Time  // the start on the caller's clock
 //	MovedMillis int64      // the total correction of the cluster's clock at the start
-//	Done        bool       // no retry follows: the period already had a successful run, or the cluster was restored
+//	Done        bool       // no retry follows: the period already had a success, the job was paused, or the cluster was restored
 //	Cron        string     // the cron expression of the run's schedule
 //	Zone        string     // the name of that schedule's time zone
 //	GraceMillis int64      // that schedule's Grace

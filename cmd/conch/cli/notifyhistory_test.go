@@ -184,8 +184,11 @@ func (j *historyJob) togglePause(now time.Time) {
 		return
 	}
 	j.pausedSince = time.Time{}
+	if !j.isRunning() { // The pause has dropped the retries.
+		j.last.limit = 0
+	}
 	j.awaited = now.Truncate(j.period()).Add(j.period())
-	j.edit("resumed", func(r *once.Record) { jobrecord.EndPause(r, now.Add(time.Second)) })
+	j.edit("resumed", func(r *once.Record) { jobrecord.EndPause(r, now.Add(time.Second), j.isRunning()) })
 }
 
 // rejectCrontab makes a replica report its crontab for the next hour.

@@ -201,7 +201,7 @@ func (m *model) pause() {
 		m.pausedUntil = 2 * historyLength
 		m.later(func() {
 			m.logf("resume")
-			m.cluster.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now()) })
+			m.cluster.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now(), false) })
 			m.pausedUntil = m.now
 		})
 	}

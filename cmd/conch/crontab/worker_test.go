@@ -370,7 +370,7 @@ func TestRestartDoesNotCatchUpOnRunDueWhileJobWasPaused(t *testing.T) {
 			c.advanceTo(paused)
 			c.edit("job", func(r *once.Record) { jobrecord.StartPause(r, time.Now(), 0, "ops", "") })
 			c.advanceTo("1h13m")
-			c.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now()) })
+			c.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now(), false) })
 			c.advanceTo("1h15m")
 			c.startReplica("new", text, 0)
 			c.advanceTo("2h")

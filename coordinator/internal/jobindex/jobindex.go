@@ -144,6 +144,7 @@ type StoredRecord struct {
 	jobrecord.Record
 	ModRevision uint64
 	Now         time.Time // the cluster's clock when the record was read
+	Running     bool      // see Job.Running
 }
 
 // ReadRecord returns a job's record. It fails with [ErrBusy], or because the record is invalid.
@@ -154,7 +155,11 @@ func (x *Index) ReadRecord(ctx context.Context, name string) (StoredRecord, erro
 		return StoredRecord{}, ErrBusy
 	}
 	r, err := parseRecord(rec.Value, clock)
-	return StoredRecord{r, rec.Mod, clock.Now}, err
+	stored := StoredRecord{Record: r, ModRevision: rec.Mod, Now: clock.Now}
+	if jobrecord.IsUnexplained(r.Last()) && !x.runStep(ctx, func() { stored.Running = x.holdsToken(name, r.Last()) }) {
+		return StoredRecord{}, ErrBusy
+	}
+	return stored, err
 }
 
 // runStep runs f on the event loop. It returns false if the loop does not respond in time.
@@ -257,11 +262,15 @@ func (x *Index) markLost(ctx context.Context, parsed []*entry) bool {
 // isLost reports whether an unfinished run no longer holds its token. If the record has changed since it was parsed, the earlier
 // result stays, because the run may have recorded its end meanwhile. It runs on the event loop.
 func (x *Index) isLost(e *entry) bool {
-	p, m := e.parsed.Load(), x.cfg.Machine()
+	p := e.parsed.Load()
 	if x.getRecord(e.name).Mod != p.modRevision {
 		return e.lost.Load()
 	}
-	last := p.summary.Last()
-	name, token := locks.Name(cmp.Or(last.Under, e.name)), locks.Token(last.Token)
-	return m.Locks().Held(name, token) == nil && m.Elections().Leading(name, token) == nil
+	return !x.holdsToken(e.name, p.summary.Last())
+}
+
+// holdsToken reports whether a job's run still holds its lock or leadership. It runs on the event loop.
+func (x *Index) holdsToken(job string, run *jobrecord.Run) bool {
+	m, name, token := x.cfg.Machine(), locks.Name(cmp.Or(run.Under, job)), locks.Token(run.Token)
+	return m.Locks().Held(name, token) != nil || m.Elections().Leading(name, token) != nil
 }

@@ -136,7 +136,8 @@ func TestServerPlansWriteSameJobRecordsAsGoClient(t *testing.T) {
 			if rapid.IntRange(0, 4).Draw(t, "pause") == 0 {
 				planned.pause(t, 30*time.Hour)
 			}
-			if cause := rapid.SampledFrom([]string{"", "", jobrecord.CauseNotStarted, jobrecord.CauseExpired}).Draw(t, "cause"); cause != "" {
+			cause := rapid.SampledFrom([]string{"", "", jobrecord.CauseNotStarted, jobrecord.CauseExpired}).Draw(t, "cause")
+			if cause != "" {
 				planned.endLastRun(t, cause, rapid.IntRange(1, 3).Draw(t, "attempt"))
 			}
 			planned.now, planned.exits = planned.now.Add(gap), rapid.SliceOfN(rapid.IntRange(0, 2), 0, 4).Draw(t, "exits")
