@@ -100,7 +100,7 @@ func newJobRow(j jobindex.Job, now time.Time, periods periodCounts) jobRow {
 	row.Failing, row.Overdue, row.Skipped = j.IsFailing(j.Running), periods.overdue, periods.paused
 	row.Recent = j.RecentOutcomes(j.Running, periods.overdue, periods.paused)
 	advice := j.Advise(now, j.Running)
-	row.Advice = []string{advice.StartReplica, advice.AlignReplicas, advice.Run}
+	row.Advice = []string{advice.StartReplica, advice.StartStandby, advice.AllowJobs, advice.AlignReplicas, advice.Run}
 	row.Advice = slices.DeleteFunc(row.Advice, func(text string) bool { return text == "" })
 	row.ShouldStop, row.IsDeserted = advice.ShouldStop, j.Coverage.IsEmpty && jobrecord.WasListed(&j.Record)
 	if at, ok := j.NextAttempt(now, j.Running); ok {

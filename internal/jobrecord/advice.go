@@ -9,6 +9,8 @@ import (
 // A text is empty if it does not apply.
 type Advice struct {
 	StartReplica  string // the job has lost its last replica
+	StartStandby  string // the job has lost all replicas but one
+	AllowJobs     string // a replica is denied other jobs of its crontab
 	AlignReplicas string // the replicas have different lines
 	Run           string // what to know before the job gets the successful run that it lacks
 
@@ -20,6 +22,14 @@ type Advice struct {
 func (s *Summary) Advise(now time.Time, running bool) (a Advice) {
 	if s.LacksReplica(now) {
 		a.StartReplica = "start conch cron with its line or, if the job is retired, remove it"
+	}
+	if s.LacksStandby(now) {
+		a.StartStandby = "start a second replica or, if one is enough, restart the remaining replica"
+	}
+	if s.HasRejectedCrontab(now) {
+		if _, isDenial := s.notes.Rejected.deniedJobs(); isDenial {
+			a.AllowJobs = "name each job under the path of the replica's identity, or give the replica a credential that allows the job"
+		}
 	}
 	if s.Coverage.Disagrees {
 		a.AlignReplicas = "give all replicas the same crontab"

@@ -41,6 +41,12 @@ func ListingPrefix(job string) string {
 
 const listingDirectory = "conch-replicas/"
 
+// ListedPath returns the path of the jobs that a replica's key lists.
+func ListedPath(key string) string {
+	prefix, _ := SplitName(key)
+	return strings.TrimSuffix(prefix, listingDirectory)
+}
+
 // IsListingKey reports whether a key is under the ListingPrefix of a job, or is such a prefix.
 func IsListingKey(key string) bool {
 	path, _ := SplitName(key)
@@ -55,6 +61,10 @@ type Listing struct {
 	// Stopped is when the replica was asked to stop, or zero. The key then remains until its session expires.
 	Stopped time.Time             `json:"stopped,omitzero"`
 	Jobs    map[string]ListedLine `json:"jobs"` // by the base of each job's name; see SplitName
+	// Removed says when an edit took each job from the replica, for at least MaxRestartTime. Its keys are like those of Jobs.
+	Removed map[string]time.Time `json:"removed,omitempty"`
+	// NotesNeed says that the replica keeps the note of NoteNeed true. A replica of version 1.7.0 does not.
+	NotesNeed bool `json:"notes_need,omitempty"`
 }
 
 // ListedLine describes a replica's line for one job.
@@ -88,23 +98,23 @@ type Replica struct {
 
 // Coverage is what the listings say about a job. The zero value causes no warning, and also stands for listings that cannot be read.
 type Coverage struct {
-	IsEmpty   bool // no replica is listed, and none has stopped within MaxRestartTime
+	IsEmpty   bool // no replica is listed, and none has left within MaxRestartTime
+	IsAlone   bool // one replica is listed, which keeps the note of NoteNeed true, and none has left within MaxRestartTime
 	Disagrees bool // two replicas have had different lines for longer than maxDeployTime
 }
 
 // FindReplicas returns the live replicas of a job in the order of their hosts. listings are all those under the job's ListingPrefix.
 func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Replica, c Coverage) {
 	_, base := SplitName(job)
-	isRestarting, settledHash := false, ""
+	var hasLeft, notesNeed bool
+	var settledHash string
 	for _, l := range listings {
-		line, hasJob := l.Jobs[base]
-		if !hasJob {
+		if left := l.leftAt(base); !left.IsZero() || !l.covers(base) {
+			hasLeft = hasLeft || isRecent(left, now)
 			continue
 		}
-		if !l.Stopped.IsZero() {
-			isRestarting = isRestarting || now.Sub(l.Stopped).Abs() < MaxRestartTime
-			continue
-		}
+		line := l.Jobs[base]
+		notesNeed = l.NotesNeed
 		since := time.UnixMilli(min(max(line.SinceMillis, 0), latestTime.UnixMilli())).UTC()
 		replicas = append(replicas, Replica{l.Host, l.PID, l.Started, clonePrefix(line.Hash, maxLineHashBytes), since, line.AllowsRun})
 		if line.Hash != "" && now.Sub(since) > maxDeployTime {
@@ -112,7 +122,7 @@ func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Re
 			c.Disagrees = c.Disagrees || line.Hash != settledHash
 		}
 	}
-	c.IsEmpty = len(replicas) == 0 && !isRestarting
+	c.IsEmpty, c.IsAlone = len(replicas) == 0 && !hasLeft, len(replicas) == 1 && notesNeed && !hasLeft
 	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.PID, b.PID)) })
 	return replicas, c
 }
@@ -125,7 +135,7 @@ func NoteListed(r *Record, now time.Time) bool {
 	if WasListed(r) {
 		return false
 	}
-	r.notes.Listed = now.UTC().Truncate(time.Millisecond)
+	r.notes.Listed, r.notes.NeedsStandby = now.UTC().Truncate(time.Millisecond), false
 	return true
 }
 
@@ -157,6 +167,8 @@ func (s *Summary) DescribeCoverage(now time.Time) string {
 	switch {
 	case s.LacksReplica(now):
 		return "has no live replica"
+	case s.LacksStandby(now):
+		return "has lost a replica, and has only one left"
 	case s.Coverage.Disagrees:
 		return "has had different lines on its replicas for over an hour"
 	}

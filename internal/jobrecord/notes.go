@@ -19,6 +19,8 @@ type notes struct {
 	Withdrawn   *withdrawal `json:"withdrawn,omitempty"`
 	// Listed is when a replica of conch cron first noted that it is listed for the job, or zero; see listing.go.
 	Listed time.Time `json:"listed,omitzero"`
+	// NeedsStandby says that the job needs two live replicas. It applies only together with Listed; see need.go.
+	NeedsStandby bool `json:"needs_standby,omitempty"`
 	// Standbys says, by a random ID of each replica, until when the replica waits for a free slot.
 	Standbys map[string]time.Time `json:"standbys,omitempty"`
 }

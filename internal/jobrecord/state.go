@@ -54,7 +54,7 @@ func (s *Summary) State(now time.Time, running bool) State {
 		return StateLate
 	case isOverdue:
 		return StateMissed
-	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.LacksReplica(now), s.Coverage.Disagrees, s.IsPausedTooLong(now):
+	case !s.SkippedDue(now).IsZero(), s.HasRejectedCrontab(now), s.DescribeCoverage(now) != "", s.IsPausedTooLong(now):
 		return StateWarning
 	case isPaused:
 		return StatePaused

@@ -131,7 +131,7 @@ func shortenFailure(f *Failure) *Failure {
 
 // shortenNotes returns the parts of the notes that monitoring reads.
 func shortenNotes(n notes) notes {
-	short := notes{Overdue: n.Overdue, Listed: n.Listed}
+	short := notes{Overdue: n.Overdue, Listed: n.Listed, NeedsStandby: n.NeedsStandby}
 	if n.Skipped != nil {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}
@@ -245,6 +245,9 @@ func (s *Summary) HasRejectedCrontab(now time.Time) bool {
 func (s *Summary) DescribeRejectedCrontab(now time.Time) string {
 	if !s.HasRejectedCrontab(now) {
 		return ""
+	}
+	if jobs, ok := s.notes.Rejected.deniedJobs(); ok {
+		return fmt.Sprintf("has a replica on %q that is denied access to %q", s.notes.Rejected.Host, jobs)
 	}
 	if note := s.notes.Rejected; note.Cause != "" {
 		return fmt.Sprintf("has a setting that the replica on %q cannot follow: %q", note.Host, note.Cause)

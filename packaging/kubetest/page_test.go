@@ -90,6 +90,7 @@ kubectl exec holders -- sh -c "CONCH_URL=$(admin access app/web --hosts $pods) c
 	section("Run a Job under a lock", func(t *testing.T) { k.expect(t, "kubectl logs job/migrate", "/app/migrate has token") })
 	section("Run a crontab", func(t *testing.T) {
 		k.run(t, `sed 's/30 2 /* * /' packaging/files/kubernetes/cron.yaml | kubectl apply -f -`)
+		checkCronRolloutStalls(t, k)
 	})
 	section("Put a Service in front of a leader", func(t *testing.T) { checkCampaign(t, k) })
 

@@ -30,6 +30,10 @@
 // schedule of a replica that has left, and records how a lost run ended.
 //
 // The [Roster] lists the replica and its jobs in keys of a session, so that monitoring notices missing replicas and different lines.
+// It also watches the other replicas, and has the reconciler note whether a job needs one replica or two; see [jobrecord.UpdateNeed].
+//
+// The workers report their failures to the replica's health. A denied job is not listed, and the first allowed job gets a warning. The
+// notifier mails MAILTO when a failure first costs a due time. If every job is denied before any was allowed, the scheduler returns.
 //
 // # Requests
 //

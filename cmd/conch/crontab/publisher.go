@@ -42,21 +42,29 @@ type listedLine struct {
 	allowsRun bool
 }
 
+// listedFile is the scheduler's message to a publisher.
+type listedFile struct {
+	jobs   []Job
+	denied map[string]bool // by name; these jobs are not listed
+}
+
 // publisher is the goroutine that keeps a replica's keys for one group of jobs. It writes only if a line has changed or its session is new.
 type publisher struct {
 	roster *SessionRoster
 	id     string // ends the keys; two groups may have jobs under one path
 	ctx    context.Context
 	stop   context.CancelCauseFunc
-	files  chan []Job // holds only the latest jobs
+	files  chan listedFile // holds only the latest file
 
 	job      *Job                  // any job of the group, for its connection settings
 	lines    map[string]listedLine // by the name of the job
+	removed  map[string]time.Time  // when an edit took each job away, for at least listingTTL
 	session  *listingSession       // nil until the first keys are written
 	rejected map[string]time.Time  // when a role or a quota last rejected each key
 
 	mu     sync.Mutex
-	listed map[string]bool // by the name of the job; false if its key was rejected
+	listed map[string]bool           // by the name of the job; false if its key was rejected
+	needs  map[string]jobrecord.Need // by the name of the job; see peers.go
 }
 
 // listingSession is a session with its connection and its keys.
@@ -65,22 +73,26 @@ type listingSession struct {
 	*sdk.Session
 	// clockOffset is the cluster's clock minus this machine's. It is measured once, so that equal lines give equal values.
 	clockOffset time.Duration
-	values      map[string]string // by key, as last written
+	values      map[string]string             // by key, as last written
+	watches     map[string]context.CancelFunc // by key; see watchPeers
 }
 
 func newPublisher(r *SessionRoster) *publisher {
-	p := &publisher{roster: r, id: rand.Text(), files: make(chan []Job, 1), rejected: map[string]time.Time{}}
+	p := &publisher{
+		roster: r, id: rand.Text(), files: make(chan listedFile, 1),
+		removed: map[string]time.Time{}, rejected: map[string]time.Time{}, needs: map[string]jobrecord.Need{},
+	}
 	p.ctx, p.stop = context.WithCancelCause(context.Background())
 	return p
 }
 
 // setJobs replaces the publisher's jobs, and does not block. It must not be called concurrently.
-func (p *publisher) setJobs(jobs []Job) {
+func (p *publisher) setJobs(f listedFile) {
 	select {
 	case <-p.files:
 	default:
 	}
-	p.files <- jobs
+	p.files <- f
 }
 
 // isListed reports whether the cluster has accepted the key of a job. isKnown is false until the cluster has responded.
@@ -100,8 +112,8 @@ func (p *publisher) run() {
 			lost = p.session.Done()
 		}
 		select {
-		case jobs := <-p.files:
-			p.updateLines(jobs)
+		case f := <-p.files:
+			p.updateLines(f)
 		case <-lost:
 		case <-retry:
 		case <-p.ctx.Done():
@@ -119,17 +131,29 @@ func (p *publisher) run() {
 	}
 }
 
-// updateLines replaces the lines. An unchanged line keeps its hash and its time.
-func (p *publisher) updateLines(jobs []Job) {
+// updateLines replaces the lines. An unchanged line keeps its hash and its time. A denied line vanishes as it does in a crash.
+func (p *publisher) updateLines(f listedFile) {
 	old, now := p.lines, time.Now()
-	p.job, p.lines = &jobs[0], make(map[string]listedLine, len(jobs))
-	for _, job := range jobs {
-		line := old[job.Name]
+	p.job, p.lines = &f.jobs[0], make(map[string]listedLine, len(f.jobs))
+	maps.DeleteFunc(p.removed, func(_ string, at time.Time) bool { return now.Sub(at) > listingTTL })
+	for _, job := range f.jobs {
+		line, isKnown := old[job.Name]
+		delete(old, job.Name)
+		delete(p.removed, job.Name)
+		if f.denied[job.Name] {
+			continue
+		}
+		if !isKnown { // The grant that has ended a denial may also allow the key.
+			delete(p.rejected, p.keyOf(job.Name))
+		}
 		if text := lineText(&job); text != line.text {
 			line = listedLine{text: text, since: now}
 		}
 		line.allowsRun = job.AllowRun
 		p.lines[job.Name] = line
+	}
+	for name := range old {
+		p.removed[name] = now
 	}
 }
 
@@ -152,7 +176,7 @@ func (p *publisher) keyOf(job string) string { return jobrecord.ListingPrefix(jo
 func (p *publisher) publish() error {
 	maps.DeleteFunc(p.rejected, func(_ string, at time.Time) bool { return time.Since(at) >= rejectedListingRetryDelay })
 	s, old := p.session, p.session
-	if s == nil || s.Err() != nil {
+	if s == nil || s.Err() != nil || len(p.lines) == 0 {
 		if !p.hasAcceptableKey() {
 			p.replaceSession(nil)
 			p.noteListed()
@@ -175,6 +199,9 @@ func (p *publisher) publish() error {
 	if err == nil && len(s.values) == 0 { // A replica that is not listed needs no session.
 		p.replaceSession(nil)
 	}
+	if p.session != nil {
+		p.watchPeers(p.session)
+	}
 	p.noteListed()
 	return err
 }
@@ -191,7 +218,7 @@ func (p *publisher) hasAcceptableKey() bool {
 
 func (p *publisher) replaceSession(s *listingSession) {
 	if p.session != nil {
-		p.session.Connection.Close()
+		p.session.close()
 	}
 	p.session = s
 }
@@ -203,7 +230,7 @@ func (p *publisher) openSession() (*listingSession, error) {
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, conn.Timeout)
 	defer cancel()
-	s := &listingSession{Connection: conn, values: map[string]string{}}
+	s := &listingSession{Connection: conn, values: map[string]string{}, watches: map[string]context.CancelFunc{}}
 	s.Session, err = conn.Client.NewSession(ctx, sdk.WithTTL(listingTTL), sdk.WithSessionLockDelay(0),
 		sdk.WithLabels(map[string]string{"cmd": "conch cron"}))
 	var found sdk.RangeResult
@@ -224,22 +251,32 @@ func (p *publisher) openSession() (*listingSession, error) {
 func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time) map[string]string {
 	onCluster := func(t time.Time) time.Time { return t.Add(clockOffset).UTC().Truncate(time.Millisecond) }
 	own := jobrecord.Listing{Host: jobrecord.TruncateText(p.roster.cfg.Host), PID: p.roster.pid, Started: onCluster(p.roster.started)}
+	own.NotesNeed = true
 	if !stopped.IsZero() {
 		own.Stopped = onCluster(stopped)
 	}
-	jobs := map[string]map[string]jobrecord.ListedLine{} // by key
-	for name, line := range p.lines {
-		key := p.keyOf(name)
-		if jobs[key] == nil {
-			jobs[key] = map[string]jobrecord.ListedLine{}
+	listings := map[string]jobrecord.Listing{} // by key
+	listingOf := func(job string) (l jobrecord.Listing, base string) {
+		l, exists := listings[p.keyOf(job)]
+		if !exists {
+			l = own
+			l.Jobs, l.Removed = map[string]jobrecord.ListedLine{}, map[string]time.Time{}
+			listings[p.keyOf(job)] = l
 		}
-		_, base := jobrecord.SplitName(name)
-		jobs[key][base] = jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli(), AllowsRun: line.allowsRun}
+		_, base = jobrecord.SplitName(job)
+		return l, base
 	}
-	values := make(map[string]string, len(jobs))
-	for key := range jobs {
-		own.Jobs = jobs[key]
-		value, _ := json.Marshal(own) // Strings, numbers and the present time always encode.
+	for name, line := range p.lines {
+		l, base := listingOf(name)
+		l.Jobs[base] = jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli(), AllowsRun: line.allowsRun}
+	}
+	for name, at := range p.removed {
+		l, base := listingOf(name)
+		l.Removed[base] = onCluster(at)
+	}
+	values := make(map[string]string, len(listings))
+	for key, l := range listings {
+		value, _ := json.Marshal(l) // Strings, numbers and the present time always encode.
 		values[key] = string(value)
 	}
 	return values
@@ -291,7 +328,7 @@ func isRejection(err error) bool {
 // reject notes that a role or a quota has rejected keys. It logs only the first of several rejections.
 func (p *publisher) reject(err error, keys ...string) {
 	if len(p.rejected) == 0 {
-		p.roster.cfg.Inform("this replica runs its jobs, but conch jobs status cannot list it: %s", report.SingleLine(err.Error()))
+		p.roster.cfg.Inform("conch jobs status cannot list this replica: %s", report.SingleLine(err.Error()))
 	}
 	for _, key := range keys {
 		p.rejected[key] = time.Now()
@@ -312,6 +349,7 @@ func (p *publisher) noteListed() {
 			p.listed[name], hasNewJob = true, hasNewJob || !old[name]
 		}
 	}
+	maps.DeleteFunc(p.needs, func(name string, _ jobrecord.Need) bool { return p.lines[name].text == "" })
 	if hasNewJob {
 		p.roster.announceListed()
 	}

@@ -1,6 +1,7 @@
 package crontab
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -24,6 +25,8 @@ type loadedFile struct {
 	isRejected bool    // the jobs belong to an earlier version of the file
 	// unsupported has the first Unsupported.Cause of each job, by name. An order keeps its Job until the line changes, so it may be older.
 	unsupported map[string]string
+	denied      map[string]bool   // the names of the jobs that the cluster denies to this replica
+	denials     map[string]string // the result of denialCauses
 }
 
 // reconciler is the goroutine that keeps the records true between due times. It never causes a call. It logs no failures, because its next
@@ -63,7 +66,9 @@ func (c *reconciler) run() {
 			if !ok {
 				return
 			}
+			old := c.file
 			c.file = f
+			c.reportDenials(old.denials)
 		case <-c.roster.Listed():
 			for _, o := range c.file.jobs {
 				c.reconcile(o)
@@ -81,14 +86,27 @@ func (c *reconciler) run() {
 // reconcile replaces a schedule that another replica has withdrawn, records the end of a run that was lost with its machine, reports an
 // unsupported setting, and notes whether the job has a listed replica.
 func (c *reconciler) reconcile(o order) {
+	if c.file.denied[o.job.Name] {
+		return
+	}
 	c.amend(o, func(r *once.Record, cluster time.Time) bool {
 		o.noteContest(r)
 		isReplaced := jobrecord.ReplaceWithdrawn(r, o.job.Schedule, cluster.Add(-time.Since(o.loaded)))
 		visitInterval := reconcileInterval * time.Duration(1+len(c.file.jobs)/maxJobsPerRound)
-		isNoted := jobrecord.SetUnsupported(r, c.host, c.file.unsupported[o.job.Name], cluster, visitInterval)
+		cause := cmp.Or(c.file.denials[o.job.Name], c.file.unsupported[o.job.Name])
+		isNoted := jobrecord.SetUnsupported(r, c.host, cause, cluster, visitInterval)
 		isListingNoted := c.roster.Reconcile(o.job, r, cluster)
 		return o.explainLoss(r) || isReplaced || isNoted || isListingNoted
 	})
+}
+
+// reportDenials reconciles the jobs whose warning about denied jobs differs from the old warning.
+func (c *reconciler) reportDenials(old map[string]string) {
+	for _, o := range c.file.jobs {
+		if c.file.denials[o.job.Name] != old[o.job.Name] {
+			c.reconcile(o)
+		}
+	}
 }
 
 // reportRejection keeps a note about a rejected file in the first job of each team, so that each team's check fails with one warning.

@@ -17,12 +17,13 @@ const (
 
 // Roster tells the cluster which jobs this replica has; see [jobrecord.Listing]. No run waits for it, or depends on it.
 type Roster interface {
-	// SetJobs replaces the jobs, and does not block.
-	SetJobs(jobs []Job)
-	// Listed receives a value after the replica was listed for further jobs, whose records then need Reconcile.
+	// SetJobs replaces the jobs, and does not block. denied has the names of the jobs that the cluster denies to this replica.
+	SetJobs(jobs []Job, denied map[string]bool)
+	// Listed receives a value after the replica was listed for further jobs, or has seen other replicas come or go. The records then need
+	// Reconcile.
 	Listed() <-chan struct{}
-	// Reconcile makes a job's record say whether the job has had a listed replica, and reports whether the record has changed. It is
-	// safe for concurrent use.
+	// Reconcile makes a job's record say whether the job has had a listed replica, and how many replicas it needs. It reports whether
+	// the record has changed, and is safe for concurrent use.
 	Reconcile(job *Job, r *once.Record, cluster time.Time) bool
 	// Stop says that the replica starts no more runs. It returns when the cluster knows that, or after a short timeout.
 	Stop()
@@ -56,7 +57,7 @@ func NewSessionRoster(cfg RosterConfig) *SessionRoster {
 }
 
 // SetJobs implements [Roster].
-func (r *SessionRoster) SetJobs(jobs []Job) {
+func (r *SessionRoster) SetJobs(jobs []Job, denied map[string]bool) {
 	groups := map[string][]Job{}
 	for _, job := range jobs {
 		groups[job.Connection] = append(groups[job.Connection], job)
@@ -73,7 +74,7 @@ func (r *SessionRoster) SetJobs(jobs []Job) {
 		}
 		delete(old, connection)
 		r.publishers[connection] = p
-		p.setJobs(group)
+		p.setJobs(listedFile{group, denied})
 	}
 	for _, p := range old {
 		p.stop(errRetired)
@@ -85,12 +86,7 @@ func (r *SessionRoster) Listed() <-chan struct{} { return r.listed }
 
 // announceListed makes Listed receive a value, once new jobs have their records.
 func (r *SessionRoster) announceListed() {
-	announce := func() {
-		select {
-		case r.listed <- struct{}{}:
-		default:
-		}
-	}
+	announce := func() { wake(r.listed) }
 	time.AfterFunc(usualDeclareTime, announce)
 	time.AfterFunc(longDeclareTime, announce)
 }
@@ -105,7 +101,8 @@ func (r *SessionRoster) Reconcile(job *Job, record *once.Record, cluster time.Ti
 	}
 	switch isListed, isKnown := p.isListed(job.Name); {
 	case isListed:
-		return jobrecord.NoteListed(record, cluster)
+		isNew := jobrecord.NoteListed(record, cluster)
+		return jobrecord.NoteNeed(record, p.needOf(job.Name)) || isNew
 	case isKnown:
 		return jobrecord.ClearListed(record, r.cfg.Host)
 	}

@@ -9,7 +9,7 @@ import (
 // noRoster lists no replica.
 type noRoster struct{}
 
-func (noRoster) SetJobs([]Job)                                {}
+func (noRoster) SetJobs([]Job, map[string]bool)               {}
 func (noRoster) Listed() <-chan struct{}                      { return nil }
 func (noRoster) Reconcile(*Job, *once.Record, time.Time) bool { return false }
 func (noRoster) Stop()                                        {}

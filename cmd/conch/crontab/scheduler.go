@@ -48,6 +48,7 @@ type Scheduler struct {
 	Open       func(job *Job) Store
 	Processes  Processes
 	Roster     Roster
+	Mailer     Mailer
 	MaxRunning int // the limit of simultaneous calls, or 0
 	Signals    <-chan os.Signal
 
@@ -55,13 +56,15 @@ type Scheduler struct {
 	// Warn logs a problem, and Inform logs an expected event. Both must be safe for concurrent use.
 	Warn, Inform func(format string, args ...any)
 
-	jobs       map[string]*scheduledJob // by name
-	groups     map[string]*group        // by Job.Connection
-	id         string                   // tells this replica from others on the same host
-	reconciler *reconciler
-	lastTick   time.Time
-	workers    sync.WaitGroup
-	slots      chan struct{} // holds a value for each call
+	jobs         map[string]*scheduledJob // by name
+	groups       map[string]*group        // by Job.Connection
+	id           string                   // tells this replica from others on the same host
+	reconciler   *reconciler
+	health       *health
+	stopNotifier context.CancelFunc
+	lastTick     time.Time
+	workers      sync.WaitGroup
+	slots        chan struct{} // holds a value for each call
 
 	mu      sync.Mutex
 	running map[int]string // the job of each process, by process ID
@@ -77,22 +80,30 @@ type scheduledJob struct {
 }
 
 // Run calls the jobs until a signal asks it to stop, and then waits for the running commands. It returns 0, or the signal that it
-// has forwarded to those commands because the request was repeated.
-func (s *Scheduler) Run() syscall.Signal {
+// has forwarded to those commands because the request was repeated. It returns an error if the cluster denies every job at the start.
+func (s *Scheduler) Run() (syscall.Signal, error) {
 	s.running, s.slots = map[int]string{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
 	s.id, s.reconciler = rand.Text(), newReconciler(s.Host, s.Roster)
 	s.workers.Go(s.reconciler.run)
+	notifier := s.startNotifier()
 	timer := time.NewTimer(s.tick())
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
 			timer.Reset(s.tick())
+		case <-s.health.denialsChanged:
+			if _, atStart := s.health.denials(); atStart != nil {
+				s.stop()
+				notifier.notifyOfExit()
+				return 0, atStart
+			}
+			timer.Reset(s.tick())
 		case <-s.Processes.Changed():
 			s.reap(0)
 		case sig := <-s.Signals:
 			if isStopRequest(sig) {
-				return s.stop()
+				return s.stop(), nil
 			}
 			if child.Suspends(sig) {
 				child.Suspend()
@@ -109,8 +120,10 @@ func isStopRequest(sig os.Signal) bool {
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
 	jobs, isRejected := s.Load()
-	s.Roster.SetJobs(jobs)
-	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}}
+	s.health.setJobs(jobs)
+	denied, _ := s.health.denials()
+	s.Roster.SetJobs(jobs, denied)
+	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}, denied: denied, denials: denialCauses(jobs, denied)}
 	now := time.Now()
 	oldJobs, oldGroups := s.jobs, s.groups
 	s.jobs, s.groups = make(map[string]*scheduledJob, len(jobs)), map[string]*group{}
@@ -227,6 +240,7 @@ func (s *Scheduler) stop() (forwarded syscall.Signal) {
 		j.cancel()
 	}
 	close(s.reconciler.files)
+	s.stopNotifier()
 	s.workers.Go(s.Roster.Stop)
 	running := s.reap(0)
 	if running > 0 {

@@ -211,6 +211,9 @@ func (w *worker) decide() (decision, error) {
 	now := time.Now()
 	w.group.noteLatency(now.Sub(began))
 	w.noteContact()
+	if err := w.checkAccess(); err != nil {
+		return decision{}, err
+	}
 	w.logMissed(w.state.settleSuperseded(&found.Record))
 	w.noteContest(&found.Record)
 	last, _ := found.Record.LastRun()
@@ -226,8 +229,20 @@ func (w *worker) decide() (decision, error) {
 	}
 	w.rival = 0
 	w.logSkip(d.skipped)
-	w.logDropped(d.dropped)
+	w.logDropped(d.dropped, true)
 	return d, nil
+}
+
+// checkAccess follows a successful read. It returns an error if the replica may not write the job's record.
+func (w *worker) checkAccess() error {
+	health := w.scheduler.health
+	if health.isInDoubt(w.job) {
+		if err := w.group.store.CheckWrite(w.lineCtx, w.job.Name); IsDenial(err) {
+			return err
+		}
+	}
+	health.noteAllowed(w.job)
+	return nil
 }
 
 // update writes a changed record, and reports whether another writer came first. A failure blocks no run.
@@ -237,6 +252,8 @@ func (w *worker) update(changed Snapshot) (isStale bool) {
 	case err == nil:
 		w.state.mayDeclare = w.state.mayDeclare && !isWritten
 		return !isWritten
+	case IsDenial(err): // The declaration stays due, so another step follows.
+		w.scheduler.health.noteFailure(w.job, err)
 	case !run.IsOutage(err) && w.lineCtx.Err() == nil:
 		w.state.mayDeclare = false
 		w.warn("cannot update the job's record, so its monitoring may be wrong until its next run: %s", w.scheduler.Messages.DescribeError(err))
@@ -276,6 +293,9 @@ func (w *worker) awaitCall(link Link, onReport func()) (last child.Report) {
 	defer context.AfterFunc(w.lineCtx, link.RequestStop)()
 	for r, ok := link.Receive(); ok; r, ok = link.Receive() {
 		last = r
+		if r.Progress != child.Unavailable {
+			w.scheduler.health.noteCall(w.job)
+		}
 		onReport()
 	}
 	return last
@@ -306,6 +326,7 @@ func (w *worker) fail(err error) (delay time.Duration) {
 	if w.lineCtx.Err() != nil {
 		return idle
 	}
+	w.scheduler.health.noteFailure(w.job, err)
 	defer w.noteFailure(time.Now())
 	text := w.scheduler.Messages.DescribeError(err)
 	if run.IsOutage(err) {
@@ -330,11 +351,12 @@ func (w *worker) nextBackoff() time.Duration {
 	return w.backoff
 }
 
-func (w *worker) noteFailure(at time.Time) { w.logDropped(w.state.noteFailure(at)) }
+func (w *worker) noteFailure(at time.Time) { w.logDropped(w.state.noteFailure(at), false) }
 
 // logDropped logs a due time that failures have kept from its run. dropped may be zero.
-func (w *worker) logDropped(dropped time.Time) {
+func (w *worker) logDropped(dropped time.Time, haveCallsFailed bool) {
 	if !dropped.IsZero() {
+		w.scheduler.health.noteLeftOut(w.job, haveCallsFailed)
 		w.warn("not called for %s, because the grace time has passed", w.formatTime(dropped))
 	}
 }
@@ -350,6 +372,7 @@ func (w *worker) noteContact() {
 // logMissed logs a due time that had no run before the next due time. due may be zero.
 func (w *worker) logMissed(due time.Time) {
 	if !due.IsZero() {
+		w.scheduler.health.noteLeftOut(w.job, false)
 		w.warn("not called for %s, because it was still waiting at its next due time", w.formatTime(due))
 	}
 }

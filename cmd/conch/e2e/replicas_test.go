@@ -110,6 +110,7 @@ func TestJobListsItsReplicasAndWarnsWithoutAny(t *testing.T) {
 	b.stop(t)
 	other.stop(t)
 	s.awaitReplicas(1)
+	s.awaitNeed(false)
 	s.endSessions()
 	s.awaitReplicas(1) // The live replica opens a new session.
 	a.stop(t)
@@ -140,7 +141,7 @@ conch auth credential create team/cron --out cron.token`)
 	as := func(name string) string {
 		return "CONCH_INSECURE=true\nCONCH_CREDENTIAL_FILE=" + filepath.Join(s.dir, name+".token") + "\n"
 	}
-	s.start(binary, as("narrow"), "true").awaitLog(t, "conch jobs status cannot list it")
+	s.start(binary, as("narrow"), "true").awaitLog(t, "conch jobs status cannot list this replica")
 	s.expectOutput("set -a;"+as("narrow")+`until conch jobs ls --check team/; do sleep 0.1; done
 conch jobs run team/report; conch jobs status team/report -o json`, `"exit":0`, `"replicas":null`)
 	s.expectOutput("set -a;"+as("cron")+"conch jobs status team/report -o json; conch jobs ls --check team/", `"replicas":[]`)

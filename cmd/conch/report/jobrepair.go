@@ -21,15 +21,20 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 	if failure := j.latestFailure(); isFailing && failure != nil {
 		t.addFailure(failure, j.Last(), s.Cron != "")
 	}
-	if rejection := s.DescribeRejectedCrontab(j.Now); rejection != "" {
+	advice := s.Advise(j.Now, j.Running)
+	if rejection := s.DescribeRejectedCrontab(j.Now); advice.AllowJobs != "" {
+		t.addLine("the job %s: %s", Escape(rejection), advice.AllowJobs)
+	} else if rejection != "" {
 		t.addLine("the job %s, so the last valid version stays in use", Escape(rejection))
 		t.addLine("to list the file's errors, on that host:")
 		t.addLine("  conch cron --check FILE")
 	}
-	advice := s.Advise(j.Now, j.Running)
 	if advice.StartReplica != "" {
 		t.addLine("the job has no live replica: %s", advice.StartReplica)
 		t.addLine("  %s", j.removeCommand())
+	}
+	if advice.StartStandby != "" {
+		t.addLine("the job %s: %s", s.DescribeCoverage(j.Now), advice.StartStandby)
 	}
 	if advice.AlignReplicas != "" {
 		t.addLine("the job %s: %s", s.DescribeCoverage(j.Now), advice.AlignReplicas)

@@ -86,6 +86,7 @@ var descriptions = []struct {
 	{"conch_job_running_seconds", "Time for which the job's current run has been running; 0 between runs.", []string{"name"}},
 	{"conch_job_skipped", "1 if a due time got no run, because the job had already run under another schedule.", []string{"name"}},
 	{"conch_job_without_replica", "1 if the job has had a listed replica of conch cron, and has none now.", []string{"name"}},
+	{"conch_job_without_standby", "1 if a crash has left the job with one replica of conch cron.", []string{"name"}},
 	{"conch_job_replicas_disagree", "1 if replicas of conch cron have had different lines for the job for over an hour.", []string{"name"}},
 	{"conch_job_crontab_rejected", "1 if a replica of conch cron cannot reload the job's crontab, or follow its line.", []string{"name"}},
 	{"conch_job_failed_runs", "Failed or lost runs of the job in the last 50 periods.", []string{"name"}},

@@ -58,6 +58,9 @@ func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
 	if j.LacksReplica(now) {
 		put("conch_job_without_replica", 1, j.Name)
 	}
+	if j.LacksStandby(now) {
+		put("conch_job_without_standby", 1, j.Name)
+	}
 	if j.Coverage.Disagrees {
 		put("conch_job_replicas_disagree", 1, j.Name)
 	}

@@ -58,6 +58,7 @@ tests:
       - {series: 'conch_job_skipped{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_job_crontab_rejected{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_job_without_replica{job="conch", instance="n1", name="x"}', values: _x5 1x15}
+      - {series: 'conch_job_without_standby{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_job_replicas_disagree{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_election_failing{job="conch", instance="n1", name="x"}', values: _x5 1x15}
       - {series: 'conch_election_failing{job="conch", instance="n2", name="old"}', values: 1x20}
@@ -90,6 +91,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
             exp_annotations: {summary: "x has no live replica: see conch jobs ls --check."}
+      - {alertname: ConchJobWithoutStandby, eval_time: 6m, exp_alerts: []}
+      - alertname: ConchJobWithoutStandby
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch, name: x}
+            exp_annotations: {summary: "x has only one replica left: see conch jobs ls --check."}
       - {alertname: ConchJobReplicasDisagree, eval_time: 6m, exp_alerts: []}
       - alertname: ConchJobReplicasDisagree
         eval_time: 7m

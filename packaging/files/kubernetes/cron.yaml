@@ -16,6 +16,7 @@ metadata:
   name: cron
 spec:
   replicas: 2
+  minReadySeconds: 30 # a pod whose credential is rejected exits before that, so the rollout stalls and the old pods stay
   selector:
     matchLabels: {app: cron}
   template:
@@ -44,11 +45,15 @@ spec:
             - name: CONCH_URL
               valueFrom:
                 secretKeyRef: {name: conch-app, key: url}
+            - {name: XDG_CACHE_HOME, value: /var/cache/cron} # outlasts a restart, so that a crash loop sends one mail
           volumeMounts: # without subPath, so that an edit of the ConfigMap reaches the running pods
             - {name: crontab, mountPath: /etc/conch, readOnly: true}
+            - {name: cache, mountPath: /var/cache/cron}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
       volumes:
         - name: crontab
           configMap: {name: cron}
+        - name: cache
+          emptyDir: {}

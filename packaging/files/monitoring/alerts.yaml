@@ -332,6 +332,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} has no live replica: see conch jobs ls --check."
+      - alert: ConchJobWithoutStandby
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            (
+              conch_job_without_standby * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_job_without_standby
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} has only one replica left: see conch jobs ls --check."
       - alert: ConchJobReplicasDisagree
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (

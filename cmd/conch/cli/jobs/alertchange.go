@@ -38,13 +38,14 @@ type sentAlert struct {
 type replicaProblems struct {
 	HasRejectedCrontab bool `json:"rejected,omitempty"`
 	LacksReplica       bool `json:"no_replica,omitempty"`
+	LacksStandby       bool `json:"no_standby,omitempty"`
 	ReplicasDisagree   bool `json:"disagree,omitempty"`
 }
 
 // exceeds reports whether p has a problem that known lacks.
 func (p replicaProblems) exceeds(known replicaProblems) bool {
 	return (p.HasRejectedCrontab && !known.HasRejectedCrontab) || (p.LacksReplica && !known.LacksReplica) ||
-		(p.ReplicasDisagree && !known.ReplicasDisagree)
+		(p.LacksStandby && !known.LacksStandby) || (p.ReplicasDisagree && !known.ReplicasDisagree)
 }
 
 func (p replicaProblems) hasAny() bool { return p != replicaProblems{} }
@@ -67,7 +68,9 @@ func statusOf(j *report.Job, isSender bool) jobStatus {
 	if !isJob {
 		return status
 	}
-	status.replicaProblems = replicaProblems{s.HasRejectedCrontab(j.Now), s.LacksReplica(j.Now) && !isSender, s.Coverage.Disagrees}
+	status.replicaProblems = replicaProblems{
+		s.HasRejectedCrontab(j.Now), s.LacksReplica(j.Now) && !isSender, s.LacksStandby(j.Now), s.Coverage.Disagrees,
+	}
 	if isSender {
 		status.State, status.alert = jobrecord.StateOK.String(), ""
 		if status.hasAny() {

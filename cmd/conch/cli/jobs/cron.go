@@ -21,6 +21,7 @@ type cronOptions struct {
 	check      bool
 	jobName    string // the value of --run
 	maxRunning int
+	notice     string // the value of cronNoticeFlag
 }
 
 // CronCommand returns the command conch cron.
@@ -74,12 +75,16 @@ exits with code 0. A second signal is forwarded to the commands.`,
 	f.Bool("quiet", false, "log no started, successful or skipped runs")
 	addPrefixOutputFlag(c)
 	app.DeclareAllVariables(f)
+	f.StringVar(&o.notice, cronNoticeFlag, "", "set by conch cron")
+	f.Lookup(cronNoticeFlag).Hidden = true
 	return c
 }
 
-func (o *cronOptions) run(_ context.Context, a *app.App, args []string) error {
+func (o *cronOptions) run(ctx context.Context, a *app.App, args []string) error {
 	runsOneJob := app.IsFlagSet(a.Cmd, "run")
 	switch {
+	case o.notice != "":
+		return sendNotice(ctx, o.notice)
 	case runsOneJob && o.check:
 		return app.UsageErrorf("--check and --run cannot be used together")
 	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:
@@ -145,13 +150,18 @@ func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
 		Roster:     crontab.NewSessionRoster(crontab.RosterConfig{Host: host, Connect: connector.connect, Inform: a.Notify}),
 		Open:       connector.open,
 		Processes:  cronProcesses{pool, a},
+		Mailer:     cronMailer{pool, a, file.path},
 		MaxRunning: o.maxRunning,
 		Signals:    signals,
 		Messages:   a.Printer(a.Err),
 		Warn:       a.NotifyAlways,
 		Inform:     a.Notify,
 	}
-	if forwarded := scheduler.Run(); forwarded != 0 {
+	forwarded, err := scheduler.Run()
+	if err != nil {
+		return app.ExitWith(app.ExitFailed, fmt.Errorf("exiting, because the cluster denies every job: %w", err))
+	}
+	if forwarded != 0 {
 		return app.ExitWith(128+int(forwarded), nil)
 	}
 	return nil
