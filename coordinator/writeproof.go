@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -20,7 +21,8 @@ const (
 )
 
 // writeProver shows that a replica can be part of a quorum now, also in an idle cell. It makes the leader append an entry, and waits
-// until the replica has applied an entry that was not in its log before. A replica applies only entries that it has synced.
+// until the replica has synced and applied an entry that was not in its log before. Applying alone proves nothing about the
+// disk, because the other replicas can commit the entry.
 //
 // Callers share the proofs: each caller decides from the age of a proof whether it is newer than its own check.
 type writeProver struct {
@@ -29,7 +31,7 @@ type writeProver struct {
 
 	// The loop owns the other fields. Times are on the loop's clock.
 	activeUntil time.Duration
-	waiting     bool          // the replica has yet to apply an entry after lastIndex
+	waiting     bool          // the replica has yet to sync and apply an entry after lastIndex
 	lastIndex   uint64        // the end of the log at startedAt
 	startedAt   time.Duration // when the proof in progress began
 	syncedAt    time.Duration // when the last successful proof began, or 0
@@ -46,6 +48,13 @@ type peerContact struct {
 	heardAt time.Duration
 }
 
+// recordProgress completes the proof in progress once the replica has synced and applied a new entry.
+func (p *writeProver) recordProgress(applied uint64, status raftnode.Status) {
+	if p.waiting && min(applied, status.Synced) > p.lastIndex {
+		p.waiting, p.syncedAt = false, p.startedAt
+	}
+}
+
 // advanceWriteProof starts a requested proof, and publishes the progress. It runs in every tick of the loop.
 func (s *cellServer) advanceWriteProof() {
 	p, now := &s.prover, s.loop.Now()
@@ -58,9 +67,8 @@ func (s *cellServer) advanceWriteProof() {
 		return
 	}
 	status := s.loop.Group.Status()
-	if applied, _ := s.cell.Applied(); p.waiting && applied > p.lastIndex {
-		p.waiting, p.syncedAt = false, p.startedAt
-	}
+	applied, _ := s.cell.Applied()
+	p.recordProgress(applied, status)
 	if requested && s.cell.Leader() != 0 {
 		if !p.waiting {
 			p.waiting, p.lastIndex, p.startedAt = true, status.Last, now-maxRaftStatusAge

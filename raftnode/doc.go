@@ -3,8 +3,8 @@
 //
 // # Guarantees
 //
-//   - An entry passed to Machine.Apply is on the disks of a majority of the voters. Every replica applies the same entry at that
-//     index, after any number of restarts.
+//   - An entry passed to Machine.Apply is on the disks of a majority of the voters, which need not include this replica. Every
+//     replica applies the same entry at that index, after any number of restarts.
 //   - A state machine learns that it is no longer the leader (Unlead) before it applies any entry that another leader committed.
 //   - A read confirmed by ReadIndex sees everything that was applied anywhere before the read was requested.
 //   - A replica that cannot write or sync stops immediately and permanently, with an error. It never retries a failed sync.
@@ -40,7 +40,7 @@
 // # A turn
 //
 // If a log write has finished since the last turn, the turn first sends the votes and acknowledgements that waited for the
-// write, and tells Raft that the entries are durable. Then:
+// write. A leader's own disk counts toward the majority only from then on. Then:
 //
 //  1. Messages from peers are validated and passed to Raft, before time advances. A queued heartbeat must count before the ticks
 //     that elapsed meanwhile, or a paused node would start an election because of its own pause.
@@ -49,7 +49,7 @@
 //  3. Time advances, by at most two ticks at once.
 //  4. Snapshots from a leader, which are already on disk and verified, are installed.
 //  5. Reads, leadership transfers and membership changes are started.
-//  6. A leader pulls proposals from the state machine, unless a log write or a large batch is still in progress.
+//  6. A leader pulls proposals from the state machine, unless uncommitted entries are in a large batch or behind a log write.
 //  7. Raft's Readies are processed, as described below.
 //  8. Reads and requests whose outcome is known are completed.
 //  9. The next snapshot chunk is written, if one is due.
@@ -67,17 +67,17 @@
 //  3. The hard state and entries go to the log, which writes them as one frame and syncs once, in the background. Votes and
 //     acknowledgements wait for that sync. The turn blocks for a new term or vote and for a snapshot marker, and writes inline
 //     while the disk is fast.
-//  4. Committed entries that are on the local disk are applied, and membership changes among them take effect. A leader with
-//     nothing to write does this before step 2.
+//  4. Committed entries are applied, even if the local write is still running. Only a membership change, and the entries after
+//     it, wait for the local sync. A leader with nothing to write applies before step 2.
 //  5. The state machine becomes leader once it has applied an entry of the current term.
 //
 // # Snapshots
 //
-// A snapshot is a view of the state at the applied index, and is written in chunks between turns. When the file is durable, a
-// marker is written to the log, the in-memory log is compacted except for some trailing entries, and everything before the
-// second newest snapshot is removed. If the newest snapshot is corrupt, the previous snapshot and the log still yield the whole
-// state. A leader that cannot read its snapshot for a follower writes a new one. Entries that every member has leave memory without
-// waiting for a snapshot (log_replicated.go).
+// A snapshot is a view of the state at the applied index, and is written in chunks between turns. When the file and the log up to
+// that index are durable, a marker is written to the log, the in-memory log is compacted except for some trailing entries, and
+// everything before the second newest snapshot is removed. If the newest snapshot is corrupt, the previous snapshot and the log still
+// yield the whole state. A leader that cannot read its snapshot for a follower writes a new one. Entries that every member has leave
+// memory without waiting for a snapshot (log_replicated.go).
 //
 // A follower that needs compacted entries gets a snapshot on a separate connection, and Raft sees the message only when the file
 // is durable on the follower. Until that follower resumes replication, the leader keeps the log after that snapshot; otherwise a
@@ -115,8 +115,10 @@
 //   - A timer may repeat a request, but never discards its response. A distant node therefore works, only more slowly.
 //   - Measured round trips decide only what would otherwise be arbitrary: who campaigns first, who gives way in a split vote, and
 //     who succeeds a leader that stops. They cannot tell where the clients are, so they never move a leader by themselves.
-//   - A leader with a slow disk transfers leadership. Every operation waits for the leader's own log, even if two other nodes
-//     could commit it. As a follower, the node slows down only its own clients. See slow_disk.go.
+//   - An entry waits for the disks of a majority, and for no particular disk. After a crash, a leader may therefore lack entries
+//     that it has applied. It is then like a follower that lags: the majority that has the entries denies it their votes.
+//   - A leader whose writes take longer than a tick transfers leadership, because its turns block on them. As a follower, the
+//     node slows down only its own clients. See slow_disk.go.
 //   - A replica accepts no entry for which its disk has no space. It stays up, reserves the rest of its log for votes, and
 //     receives the entry later. An entry that Raft has accepted and the disk rejects would stop the process. See writer.go.
 //   - Snapshots are written slowly: in small chunks with pauses, and synced every MiB in the background. At full speed, a

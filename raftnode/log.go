@@ -15,7 +15,7 @@ import (
 const entryOverhead = 24
 
 // raftLog is a replica's log and hard state, and implements raft.Storage. The entries since the last compaction are held in
-// memory, except for the data of stored entries (see log_stored.go). The newest entries may not be on disk yet; Raft tracks which.
+// memory, except for the data of stored entries (see log_stored.go). The newest entries may not be on disk yet; see syncedIndex.
 //
 // Invariant: entries[i].Index == baseIndex+1+i. Entries are never modified, because Raft and the peers' send queues share them.
 type raftLog struct {
@@ -40,6 +40,9 @@ type raftLog struct {
 }
 
 func (l *raftLog) lastIndex() uint64 { return l.baseIndex + uint64(len(l.entries)) }
+
+// syncedIndex returns the index up to which the log is durable. The commit index and the applied index may be higher.
+func (l *raftLog) syncedIndex() uint64 { return min(l.lastIndex(), l.disk.firstUnsynced()-1) }
 
 // isNewerThan reports whether this log is more up to date than a log that ends with the given entry, so that Raft denies that log
 // its vote.

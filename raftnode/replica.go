@@ -276,6 +276,8 @@ type Status struct {
 	// First and Last are the indexes of the first and last entry in memory. Commit and Applied are the commit index and the
 	// applied index.
 	First, Last, Commit, Applied uint64
+	// Synced is the index up to which the log is on this replica's disk. It may be lower than Applied.
+	Synced uint64
 	// Snapshot is the index of the newest snapshot on disk.
 	Snapshot uint64
 	// Members are the members at the applied index. Joint is set while the group is in a joint configuration.
@@ -325,6 +327,7 @@ func (r *Replica) Status() Status {
 		Last:     r.log.lastIndex(),
 		Commit:   r.log.hardState.GetCommit(),
 		Applied:  r.applied.index,
+		Synced:   r.log.syncedIndex(),
 		Members:  r.applied.members.members(),
 		Joint:    r.applied.members.isJoint(),
 		Settled:  r.leadership.leading && r.changes.configPropagated,
