@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/conch-lock/conch/raftnode/wal"
 	"github.com/conch-lock/conch/testkit/memdisk"
@@ -61,18 +60,7 @@ func (w *world) corruptWithBareQuorum(rng *rand.Rand, n *node) {
 	if !w.operator.canLoseData(n) {
 		return
 	}
-	others := slices.DeleteFunc(w.knownVoters(), func(v *node) bool { return v == n || !v.up })
-	rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	for i, v := range others {
-		v.crash("with a node that is damaged")
-		if i >= len(w.knownVoters())/2 {
-			v.off = true
-			w.after(randomDuration(rng, 4*time.Second, 10*time.Second), func() {
-				v.off = false
-				v.start()
-			})
-		}
-	}
+	w.crashOthersToBareQuorum(rng, n, "with a node that is damaged")
 	w.corruptNode(faultDamage, rng, n)
 	if n.corruptedSinceStart {
 		w.cover(damagedAlone)

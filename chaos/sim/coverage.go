@@ -35,6 +35,12 @@ var (
 	syncFailed               = coverage.Register("fsync failed, node stopped")
 	writeFailed              = coverage.Register("write failed, node stopped")
 	diskSlow                 = coverage.Register("slow disk")
+	leaderDiskStalled        = coverage.Register("disk of the leader stalls")
+	appliedBeforeSync        = coverage.Register("leader applied an entry before its own fsync")
+	failedAfterCommit        = coverage.Register("leader's write failed between commit and its own fsync")
+	crashedAfterCommit       = coverage.Register("leader crashed between commit and its own fsync")
+	allCrashedAfterCommit    = coverage.Register("all nodes cut from power between commit and the leader's fsync")
+	leaderLostApplied        = coverage.Register("leader restarted without an entry that it had applied")
 	nodePaused               = coverage.Register("node paused")
 	leaderPaused             = coverage.Register("leader paused")
 	ownPauseNotCounted       = coverage.Register("leader did not count its own pause")
@@ -117,7 +123,7 @@ var (
 )
 
 // situations is an upper bound on the number of situations.
-const situations = 160
+const situations = 192
 
 // Tally counts situations and faults.
 type Tally struct {

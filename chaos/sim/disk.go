@@ -27,6 +27,11 @@ type drive struct {
 	fast       time.Duration // how long a sync takes at least
 	slow       time.Duration // how long a sync takes at most
 
+	// These fields belong to degradeLeaderDisk.
+	writesInBackground bool          // no log write runs within a turn
+	stall              time.Duration // the extra time of one in stallOneIn log writes
+	strike             func()        // the fault for the next write whose entries are applied already, or nil
+
 	failKind memdisk.OpKind // the kind of operation that fails once failLeft has run out; 0: none
 	failLeft int
 	full     bool
@@ -45,7 +50,10 @@ func newDrive() drive {
 }
 
 // resetLatency gives syncs the latency of a healthy disk.
-func (d *drive) resetLatency() { d.fast, d.slow = 50*time.Microsecond, time.Millisecond }
+func (d *drive) resetLatency() {
+	d.fast, d.slow = 50*time.Microsecond, time.Millisecond
+	d.writesInBackground, d.stall, d.strike = false, 0, nil
+}
 
 // makeRoom ends the fault of a full disk.
 func (d *drive) makeRoom() {

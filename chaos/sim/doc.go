@@ -18,7 +18,8 @@
 //
 // One or all nodes crash: at any file operation, between write, fsync, send and apply, during a snapshot, or in a joint
 // configuration. Any subset of the unsynced writes survives a crash. Nodes are paused while their input queues up. Links are cut
-// in one or both directions, flap, and partition the cell. Disks are slow or full, or fail to write or sync. While a node is
+// in one or both directions, flap, and partition the cell. Disks are slow or full, or fail to write or sync. The leader's
+// disk falls behind the commits, and then fails or loses power, alone or with all others (degradeLeaderDisk). While a node is
 // down, its disk is lost or corrupted (bits, sectors, file ends or whole files). Clocks drift and jump. Leadership is
 // transferred. Members are added, promoted, removed and replaced. Clients pause, vanish and retry requests. They open a new
 // stream, to the same or another node, while the old stream is still being read. One fault connects all clients to the leader
@@ -117,6 +118,8 @@
 //     rejects a request that releases something (QuotaChecker).
 //   - A job runs exactly once per period while machines request it, even if the clocks of some machines and of a minority
 //     of the nodes are wrong (jobs).
+//   - An entry is synced on a quorum before any node applies it, and a membership change also on the node that applies it
+//     (durabilityCheck). Entries that the applying node has synced itself are only sampled.
 //   - Corruption is either repaired or reported with the file's name (checkNoSilentLoss). After a failed write or sync, a node
 //     makes no further promises (failedFile).
 package sim

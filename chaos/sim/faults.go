@@ -73,6 +73,22 @@ func (w *world) processFault(kind Fault, rng *rand.Rand, n *node) bool {
 	return true
 }
 
+// crashOthersToBareQuorum crashes all voters except n. For some seconds, only as many restart as n needs for a quorum.
+func (w *world) crashOthersToBareQuorum(rng *rand.Rand, n *node, why string) {
+	others := slices.DeleteFunc(w.knownVoters(), func(v *node) bool { return v == n || !v.up })
+	rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	for i, v := range others {
+		v.crash(why)
+		if i >= len(w.knownVoters())/2 {
+			v.off = true
+			w.after(randomDuration(rng, 4*time.Second, 10*time.Second), func() {
+				v.off = false
+				v.start()
+			})
+		}
+	}
+}
+
 func (n *node) pause(d time.Duration) {
 	n.w.logf("node %v pauses for %v", n.id, d)
 	n.w.cover(nodePaused)

@@ -18,8 +18,11 @@ func (l *logWriter) Start(write func()) {
 	n := l.n
 	l.number++
 	l.write, l.takes = write, randomDuration(n.rng, n.fast, n.slow)
+	if n.stall > 0 && n.rng.IntN(stallOneIn) == 0 {
+		l.takes += n.stall
+	}
 	l.ends = n.w.now + n.lag + l.takes
-	if n.rng.IntN(2) == 0 {
+	if !n.writesInBackground && n.rng.IntN(2) == 0 {
 		l.Wait()
 		return
 	}
@@ -55,6 +58,7 @@ func (l *logWriter) Wait() {
 func (l *logWriter) completeWrite() {
 	write, lag := l.write, l.n.lag
 	l.write = nil
+	l.n.strikeIfAppliedUnsynced()
 	write()
 	l.n.lag = lag
 	l.n.synced += l.takes

@@ -49,8 +49,9 @@ type node struct {
 	joint bool // as soon as a joint configuration is entered
 
 	// When it crashed as the leader.
-	leadAtFall bool
-	lastAtFall uint64 // the last entry of any other node
+	leadAtFall    bool
+	lastAtFall    uint64 // the last entry of any other node
+	appliedAtFall uint64
 
 	// The process.
 	up                 bool

@@ -229,10 +229,12 @@ func (o *operator) stopRemovedNodes() {
 // membersChanged compares the quorums of new members with those before, and crashes a node that is to crash in a joint
 // configuration.
 func (n *node) membersChanged([]raftnode.Member, []raftnode.NodeID) {
-	if n.up && n.replica != nil {
+	if n.replica != nil {
 		now := quorumsOf(n.replica.Status())
-		if n.quorums != nil {
+		n.w.witness.durability.recordQuorums(n, now)
+		if n.up && n.quorums != nil {
 			n.w.check(Raft, n.quorums.checkOverlap(now))
+			n.w.check(Durable, checkMembershipSynced(n))
 			if len(now.voters) != len(n.quorums.voters) || len(now.outgoing) > 0 {
 				n.w.cover(quorumsChanged)
 			}

@@ -79,5 +79,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"100514", "the simulation's own: an operator ended a session in the entry that queued its claim"},
 		{"100328 links=distant", "the simulation's own: an operator without the permission could not find the session of another identity"},
 		{"200356", "a confirmation in the entry that ended its session kept the event of that end from the client"},
+		{"3 pace=1 length=3.7s work=keeping programs=today",
+			"the simulation's own: a node crashed between two membership changes of a batch, and the checker took the first for the newest"},
 	}
 }

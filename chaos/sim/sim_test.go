@@ -115,6 +115,39 @@ func TestSimulationsWithCorruptFilesViolateNoInvariant(t *testing.T) {
 	}
 }
 
+// TestSimulationsWithSlowLeaderDiskViolateNoInvariant runs only the planned faults of slow disks. Leaders must apply entries before their
+// own fsync, and then fail or lose power.
+func TestSimulationsWithSlowLeaderDiskViolateNoInvariant(t *testing.T) {
+	tier.Require(t, tier.CI, "simulates more seeds of one fault")
+	var all Tally
+	for s, runs := *from, 0; runs < *seeds; s++ {
+		cfg := Config{Seed: s}
+		_, plan := cfg.faultPlan()
+		for i, p := range plan {
+			if p.kind == faultSlowDisk {
+				cfg.Only = append(cfg.Only, i)
+			}
+		}
+		if len(cfg.Only) < 3 {
+			continue
+		}
+		runs++
+		r, err := Run(cfg)
+		if err != nil {
+			t.Fatalf("%v: %v", cfg, err)
+		}
+		all.Add(&r.Tally)
+	}
+	for _, s := range []coverage.Situation{
+		leaderDiskStalled, appliedBeforeSync, failedAfterCommit, crashedAfterCommit, allCrashedAfterCommit, leaderLostApplied,
+	} {
+		t.Logf("%s: %d times", s, all.Situations[s])
+		if all.Situations[s] == 0 {
+			t.Errorf("no seed reached the situation %q, want at least one", s)
+		}
+	}
+}
+
 // TestSimulationsWithCachedLocksViolateNoInvariant checks that in runs with lock caching, clients grant cached locks locally, and the cell
 // recalls such locks.
 func TestSimulationsWithCachedLocksViolateNoInvariant(t *testing.T) {

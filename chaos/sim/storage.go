@@ -139,6 +139,10 @@ func (w *world) diskFault(kind Fault, rng *rand.Rand, n *node) bool {
 	switch kind {
 	case faultSlowDisk:
 		w.cover(diskSlow)
+		if l := w.currentLeader(); l != nil && rng.IntN(2) == 0 {
+			w.degradeLeaderDisk(rng, l)
+			break
+		}
 		n.slow = randomDuration(rng, 5*time.Millisecond, 700*time.Millisecond)
 		w.logf("node %v has a disk that takes up to %v", n.id, n.slow)
 		w.after(randomDuration(rng, 100*time.Millisecond, 5*time.Second), n.resetLatency)
@@ -243,11 +247,12 @@ func (l logMonitor) Write(line []byte) (int, error) {
 // isLateReply reports whether a rejected message may be a correct peer's reply to a message from before this node crashed.
 func isLateReply(text string) bool { return strings.Contains(text, "the peer acknowledges") }
 
-// recordLeaderCrash records how far the other nodes' logs reached when a leader crashed.
+// recordLeaderCrash records a leader's applied index, and how far the other nodes' logs reached, when the leader crashed.
 func (n *node) recordLeaderCrash() {
 	n.leadAtFall = n.up && n.cell.Leading()
 	n.lastAtFall = 0
 	if n.leadAtFall {
+		n.appliedAtFall, _ = n.cell.Applied()
 		for _, p := range n.w.nodes {
 			if p != n && p.up {
 				n.lastAtFall = max(n.lastAtFall, p.replica.Status().Last)
@@ -260,6 +265,9 @@ func (n *node) recordLeaderCrash() {
 func (n *node) compareAfterRestart() {
 	if n.leadAtFall && n.lastAtFall > n.replica.Status().Last {
 		n.w.cover(followerAhead)
+	}
+	if n.leadAtFall && n.appliedAtFall > n.replica.Status().Last {
+		n.w.cover(leaderLostApplied)
 	}
 	n.leadAtFall = false
 }

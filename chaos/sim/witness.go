@@ -29,6 +29,7 @@ type witness struct {
 	matched uint64            // the number of entries after which the released state machines had the same state
 
 	log              logCheck
+	durability       durabilityCheck
 	outputs          outputCheck
 	raft             raftCheck
 	snapshots        snapshotCheck

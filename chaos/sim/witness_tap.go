@@ -37,6 +37,9 @@ func (t observedCell) Apply(entries []raftnode.Entry) error {
 			}
 		}
 	}
+	if last := entries[len(entries)-1]; last.Index > n.w.witness.index && n.w.witness.durability.isDue(n, last) {
+		n.w.check(Durable, n.w.witness.durability.checkQuorumHas(n.w, last))
+	}
 	for _, e := range entries {
 		n.w.witness.observeEntry(n, e)
 		if len(e.Data) > 0 && e.Term == n.term && n.unappliedProposals > 0 {

@@ -155,6 +155,7 @@ func (w *world) createActors() {
 		n.initialMember = true
 		n.start()
 	}
+	w.witness.durability.quorums = []*quorums{w.nodes[0].quorums}
 	for i := range w.cfg.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}

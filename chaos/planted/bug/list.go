@@ -42,6 +42,18 @@ const (
 	CampaignAfterVote
 	FormerLifeBelieved
 
+	// Commits without the local disk.
+
+	OwnAckBeforeSync
+	MarkerBeforeEntries
+	MembersBeforeSync
+	SampleEndsAtCommit
+	HungDiskIgnored
+	CommitWaitsForOwnDisk
+	ProposalsWaitForOwnDisk
+	SlowDiskStaysInline
+	ProofWithoutSync
+
 	// Sessions.
 
 	ExpiresEarly
@@ -250,6 +262,16 @@ var bugs = [...]struct{ name, breaks string }{
 	RemovedLeaderAhead: {"removed-leader-ahead", "a leader keeps proposing during its own removal, and then blocks every election"},
 	CampaignAfterVote:  {"campaign-after-vote", "a follower campaigns just after its vote, and deposes the winner"},
 	FormerLifeBelieved: {"former-life-believed", "a follower keeps trusting a leader that has restarted and is campaigning again"},
+
+	OwnAckBeforeSync:        {"own-ack-before-sync", "a leader counts its own disk toward the quorum before its sync"},
+	MarkerBeforeEntries:     {"marker-before-entries", "a snapshot is marked in the log before its entries are written"},
+	MembersBeforeSync:       {"members-before-sync", "a node applies a membership change that it has not synced"},
+	SampleEndsAtCommit:      {"sample-ends-at-commit", "a leader stops timing its disk when the entry is committed, and misses slow syncs"},
+	HungDiskIgnored:         {"hung-disk-ignored", "a leader whose disk hangs keeps leading, and queues entries without limit"},
+	CommitWaitsForOwnDisk:   {"commit-waits-for-own-disk", "a node applies only entries that it has synced"},
+	ProposalsWaitForOwnDisk: {"proposals-wait-for-own-disk", "proposals wait for a write whose entries are committed already"},
+	SlowDiskStaysInline:     {"slow-disk-stays-inline", "a disk that has become slow keeps blocking the event loop"},
+	ProofWithoutSync:        {"proof-without-sync", "a replica counts as able to form a quorum although it has synced nothing"},
 
 	ExpiresEarly:       {"expires-early", "a keep-alive gives three quarters of the TTL"},
 	ExpiresLate:        {"expires-late", "a keep-alive gives three times the TTL"},
