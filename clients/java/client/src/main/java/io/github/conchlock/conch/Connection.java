@@ -4,6 +4,7 @@ import io.github.conchlock.conch.internal.api.ClientFrames;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Hello;
 import io.github.conchlock.conch.internal.api.HelloResponse;
+import io.github.conchlock.conch.internal.api.LeaderHint;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import io.github.conchlock.conch.internal.api.ServerFrames;
@@ -53,6 +54,8 @@ final class Connection {
   final InetSocketAddress address;
   /** The node's response to Hello; null before the handshake. */
   HelloResponse hello;
+  /** The Raft leader that the node has last named. */
+  LeaderHint leader = LeaderHint.getDefaultInstance();
   /** The text of the certificate file that identifies this connection; empty if a token does, or if there is no such file. */
   String certificate = "";
 
@@ -132,6 +135,13 @@ final class Connection {
       throw tls == null && hello == null ? new HandshakeException(PLAIN_CLIENT_HINT, e) : e;
     }
     socket.setSoTimeout(0);
+  }
+
+  /** Keeps the former leader while an election is in progress. */
+  void noteLeader(LeaderHint hint) {
+    if (!hint.getEndpoint().isEmpty()) {
+      leader = hint;
+    }
   }
 
   /** Returns the remaining lifetime of the credential in Hello, or 0 if it never expires. */
@@ -241,8 +251,11 @@ final class Connection {
           throw ConchException.of(response.getError());
         } else if (response.hasHello()) {
           hello = response.getHello();
+          noteLeader(hello.getLeader());
           greetedAt = Clock.now();
           onHello.accept(response);
+        } else if (response.hasLeader()) {
+          noteLeader(response.getLeader());
         }
       }
     }

@@ -37,6 +37,7 @@ final class Dialer {
 
   private final Core core;
   private final Transport transport;
+  private final List<Endpoint> endpoints;
   /** The address of the latest connection, which is tried last; null if there is none. */
   private final InetSocketAddress avoided;
   /** The search is for a standby: it tries the nodes once, in random order, and its failures concern no call. */
@@ -54,9 +55,10 @@ final class Dialer {
   private volatile Endpoint wrongKeyAt;
   private int startedAttempts; // Only the thread of the rounds uses the count.
 
-  Dialer(Core core, Transport transport, InetSocketAddress avoided, boolean forStandby) {
+  Dialer(Core core, List<Endpoint> endpoints, InetSocketAddress avoided, boolean forStandby) {
     this.core = core;
-    this.transport = transport;
+    this.endpoints = endpoints;
+    transport = core.transport;
     this.avoided = avoided;
     this.forStandby = forStandby;
   }
@@ -154,7 +156,7 @@ final class Dialer {
   private void runRound(long staggerMillis, boolean isExtra) throws InterruptedException {
     List<Connection> last = new ArrayList<>();
     // Each name is resolved only when its turn comes, so that a slow name delays no earlier endpoint.
-    for (Endpoint endpoint : order(Stream.concat(redirects.stream(), core.config.endpoints.stream()).distinct().toList())) {
+    for (Endpoint endpoint : order(Stream.concat(redirects.stream(), endpoints.stream()).distinct().toList())) {
       for (InetAddress host : order(resolve(endpoint, staggerMillis))) {
         Connection connection = new Connection(endpoint, new InetSocketAddress(host, endpoint.port()));
         if (!connection.address.equals(avoided)) {

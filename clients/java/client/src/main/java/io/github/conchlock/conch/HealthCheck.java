@@ -7,7 +7,8 @@ import io.github.conchlock.conch.internal.api.Response;
  * used. A slow request alone therefore never ends a connection. The lock of the core guards everything.
  */
 final class HealthCheck {
-  private static final long IDLE_INTERVAL_MILLIS = 3_000;
+  /** Just above a third of the default TTL, so that an idle holder needs only the probe behind each keep-alive. */
+  private static final long IDLE_INTERVAL_MILLIS = 3_500;
   /** The interval while a request has been in flight for that long. */
   private static final long BUSY_INTERVAL_MILLIS = 250;
   private static final long MIN_TIMEOUT_MILLIS = 500;

@@ -13,6 +13,9 @@ import java.util.function.LongFunction;
 
 /** The session of one claim: its deadline, its sequence numbers, and its state across reconnects. The lock of the core guards it. */
 final class Session {
+  /** The steps of the keep-alive grid in a third of the TTL. */
+  private static final int GRID_STEPS = 32;
+
   final Claim claim;
   final long id;
   final long ttlMillis;
@@ -134,9 +137,15 @@ final class Session {
     }
   }
 
+  /** Returns up to a third of the TTL. All clients round down to one grid of the wall clock, so a node wakes less often. */
+  static long millisToNextKeepAlive(long ttlMillis, long unixMillis) {
+    long stepNanos = ttlMillis * 1_000_000 / 3 / GRID_STEPS;
+    return (GRID_STEPS * stepNanos - Math.floorMod(unixMillis * 1_000_000, stepNanos) + 999_999) / 1_000_000;
+  }
+
   void onKeepAliveSent(long now) {
     lastKeepAlive = now;
-    renewAt = now + ttlMillis / 3;
+    renewAt = now + millisToNextKeepAlive(ttlMillis, System.currentTimeMillis());
     if (now < finalRenewalAt()) {
       renewAt = Math.min(renewAt, finalRenewalAt());
     }

@@ -59,6 +59,11 @@ final class Sessions {
     return isUrgent ? Dialer.MIN_STAGGER_MILLIS : stepMillis;
   }
 
+  /** Reports whether a new connection would attach all sessions, at 1 ms each, long before a deadline. */
+  boolean canAttachInTime() {
+    return byId.values().stream().allMatch(session -> byId.size() < session.ttlMillis / 3);
+  }
+
   boolean isAnyNearDeadline(long now) {
     return byId.values().stream().anyMatch(session -> session.isRenewable() && session.deadline - now < session.ttlMillis / 4);
   }

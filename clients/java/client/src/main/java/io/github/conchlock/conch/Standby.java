@@ -3,6 +3,7 @@ package io.github.conchlock.conch;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Response;
 import java.lang.System.Logger.Level;
+import java.util.List;
 
 /**
  * A holder's second, idle connection, which leads to another node. When a node fails, all its clients need another connection at once,
@@ -14,6 +15,7 @@ final class Standby {
   private static final long MAX_DELAY_MILLIS = 300_000;
   /** Shorter than the idle timeouts of common load balancers. */
   private static final long CHECK_INTERVAL_MILLIS = 30_000;
+  private static final long MOVE_RETRY_MILLIS = 250;
 
   private final Core core;
   private final Transport transport;
@@ -50,7 +52,7 @@ final class Standby {
     if (core.sessions.isEmpty()) {
       reset();
     } else if (connection == null) {
-      dialer = transport.newDialer(true).start(0, this::scheduleOpening);
+      dialer = transport.newDialer(core.config.endpoints, true).start(0, this::scheduleOpening);
     } else if (probeId != 0) {
       drop("no response");
     } else {
@@ -59,19 +61,36 @@ final class Standby {
     }
   }
 
+  /** Begins a move. The present standby stays until the leader has responded. */
+  void reach(Endpoint leader) {
+    if (connection != null && connection.endpoint.equals(leader)) {
+      probe();
+    } else {
+      stopDialing();
+      dialer = transport.newDialer(List.of(leader), true).start(0, () -> { });
+    }
+  }
+
   /** Makes a new connection the standby, and returns false if it is not needed. */
   boolean offer(Connection next) {
-    if (connection != null || core.sessions.isEmpty()) {
+    boolean isMove = transport.move.wants(next);
+    if (!isMove && (connection != null || core.sessions.isEmpty())) {
       return false;
+    }
+    if (connection != null) {
+      drop("the client moves to the leader");
     }
     stopDialing();
     core.workers.log(Level.DEBUG, "opened a standby connection to " + next.endpoint);
     connection = next;
     dueAt = Clock.now() + CHECK_INTERVAL_MILLIS;
+    if (isMove) {
+      probe();
+    }
     return true;
   }
 
-  /** Asks whether the standby's node has a quorum. If the transport is looking for a node by then, the response ends its search. */
+  /** Asks whether the standby's node has a quorum. The response ends a search or a move that is under way by then. */
   void probe() {
     stopDialing();
     if (connection != null) {
@@ -97,11 +116,14 @@ final class Standby {
       drop(response.getError().getMessage());
     } else if (isProbe && Connection.isUnanswered(response)) {
       repeatAt = Clock.now() + Connection.probePauseMillis(response);
+    } else if (isProbe && !transport.isDialing() && transport.move.wants(from) && !transport.mayRepeatRequests()) {
+      repeatAt = Clock.now() + MOVE_RETRY_MILLIS;
+      dueAt = repeatAt + Connection.TIMEOUT_MILLIS;
     } else if (isProbe) {
       probeId = 0;
       delayMillis = MIN_DELAY_MILLIS;
       dueAt = Clock.now() + CHECK_INTERVAL_MILLIS;
-      if (transport.isDialing()) {
+      if (transport.isDialing() || transport.move.wants(from)) {
         connection = null;
         transport.onConnected(from);
       }

@@ -29,6 +29,7 @@ final class Transport {
   final CredentialStatus credential;
   final Standby standby;
   final Attempts attempts;
+  final LeaderMove move;
   private final Core core;
   private final RetryLog rejections;
   /** In the order of their start. Each waiting thread, watch and closing session has one or two. */
@@ -51,6 +52,7 @@ final class Transport {
     credential = new CredentialStatus(core);
     standby = new Standby(core, this);
     attempts = new Attempts(core, this);
+    move = new LeaderMove(core);
     rejections = new RetryLog(core);
   }
 
@@ -156,6 +158,9 @@ final class Transport {
     if (dialer == null && (connection != null || core.sessions.isEmpty())) {
       standby.tick(now);
     }
+    if (dialer == null && connection != null) {
+      move.tick(now);
+    }
   }
 
   /** Returns the error for a caller that gives up during an outage. */
@@ -170,12 +175,12 @@ final class Transport {
       standby.probe();
       // The standby's response may have to wait for an election.
       long headStartMillis = standby.isOpen() ? 2 * core.sessions.staggerMillis() : 0;
-      dialer = newDialer(false).start(headStartMillis, this::stopDialing);
+      dialer = newDialer(core.config.endpoints, false).start(headStartMillis, this::stopDialing);
     }
   }
 
-  Dialer newDialer(boolean forStandby) {
-    return new Dialer(core, this, lastAddress, forStandby);
+  Dialer newDialer(List<Endpoint> endpoints, boolean forStandby) {
+    return new Dialer(core, endpoints, lastAddress, forStandby);
   }
 
   boolean isDialing() {
@@ -202,6 +207,11 @@ final class Transport {
   boolean awaitsLargeRequest(long now) {
     return inFlight.values().stream().anyMatch(call -> call.transferMillis > 0 && now < call.sentAt + call.transferMillis)
         && !core.sessions.isAnyNearDeadline(now);
+  }
+
+  /** Reports whether another connection could take over the requests in flight. A large request would have to start again. */
+  boolean mayRepeatRequests() {
+    return inFlight.values().stream().noneMatch(call -> call.atMostOnce || call.transferMillis > 0);
   }
 
   boolean isConnected() {
@@ -241,6 +251,7 @@ final class Transport {
     lastProblem = "no response";
     hasTlsMismatch = false;
     health.reset();
+    move.follow(next);
     scheduleRenewal(next.credentialExpiresInMillis(), next.hello.getCredentialExpiresSoon());
     long nextLife = next.hello.getLife();
     boolean wasRebuilt = life != 0 && nextLife != 0 && life != nextLife;
@@ -322,7 +333,12 @@ final class Transport {
     synchronized (core) {
       attempts.unanswered = 0;
       for (Response response : responses) {
-        if (connection == from) {
+        if (response.hasLeader()) {
+          from.noteLeader(response.getLeader());
+          if (connection == from) {
+            move.follow(from);
+          }
+        } else if (connection == from) {
           dispatch(response);
         } else {
           standby.onResponse(from, response);

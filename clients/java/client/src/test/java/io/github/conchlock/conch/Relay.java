@@ -1,6 +1,7 @@
 package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.ClientFrames;
+import io.github.conchlock.conch.internal.api.LeaderHint;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import io.github.conchlock.conch.internal.api.ServerFrames;
@@ -38,6 +39,8 @@ final class Relay implements AutoCloseable {
   volatile long expiresInMillis;
   /** The node's name in the response to Hello, so that one node can stand for several; null for the real name. */
   volatile String nodeName;
+  /** The Raft leader that the response to Hello names; null for the real one. */
+  volatile LeaderHint leader;
   /** Replaces responses on their way to the client. */
   volatile UnaryOperator<Response> rewriteResponse = UnaryOperator.identity();
   /** New connections are served only once the future completes, as on a busy node. */
@@ -164,6 +167,7 @@ final class Relay implements AutoCloseable {
           doomed.get(response.getId()).happened().complete(null);
         } else if (response.hasHello()) {
           var hello = response.getHello().toBuilder().setCredentialExpiresInMs(expiresInMillis);
+          hello.setLeader(leader == null ? response.getHello().getLeader() : leader);
           batch.addResponses(response.toBuilder().setHello(nodeName == null ? hello : hello.setNode(nodeName)));
         } else if (!hidden.test(response)) {
           batch.addResponses(rewriteResponse.apply(response));
