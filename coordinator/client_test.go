@@ -55,6 +55,11 @@ func connectClient(t *testing.T, address string) *testClient {
 
 func sendHello(t *testing.T, conn *drpcconn.Conn) *testClient {
 	t.Helper()
+	return sendHelloWith(t, conn, &api.Hello{Client: "test"})
+}
+
+func sendHelloWith(t *testing.T, conn *drpcconn.Conn, hello *api.Hello) *testClient {
+	t.Helper()
 	c := &testClient{t: t, conn: conn, responses: map[uint64][]*api.Response{}, changed: make(chan struct{})}
 	var err error
 	c.stream, err = api.NewDRPCConchClient(c.conn).Stream(context.Background())
@@ -62,7 +67,7 @@ func sendHello(t *testing.T, conn *drpcconn.Conn) *testClient {
 		t.Fatalf("open a stream: %v", err)
 	}
 	go c.readLoop() // The goroutine ends when the connection is closed.
-	c.hello = c.mustCall(&api.Request{Op: &api.Request_Hello{Hello: &api.Hello{Client: "test"}}}).GetHello()
+	c.hello = c.mustCall(&api.Request{Op: &api.Request_Hello{Hello: hello}}).GetHello()
 	return c
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/coordinator/denials"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/rbac"
@@ -22,6 +23,7 @@ func newWebUI(ctx context.Context, c *cellServer) *webui.UI {
 		Cluster: c.cfg.Cluster, Jobs: c.jobs, FailedTerms: c.reportFailedTerms, Certificates: c.cfg.certificates,
 		Do:          func(ctx context.Context, f func()) bool { return c.loop.Do(ctx, func() { c.loop.RunRecovering(f) }) },
 		Machine:     func() *machine.Machine { return c.cell.Machine() },
+		Denials:     func() []denials.Denial { return c.peers.Denials() },
 		SpareMemory: func() int { return c.memoryUsage().Spare() },
 		Status: func(part bool) *api.StatusResponse {
 			s := c.peers.Overview()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/denials"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/record"
 	"github.com/conch-lock/conch/raftnode"
@@ -34,6 +35,8 @@ type Config struct {
 	Connections func() int
 	// Damage returns what the node of a member has found wrong with its own files. It is optional.
 	Damage func(raftnode.NodeID) []*api.NodeDamage
+	// Denials returns this node's lasting denials. It is optional.
+	Denials func() []denials.Denial
 	// Connected reports whether the connection to another node is ready. It is optional.
 	Connected func(raftnode.NodeID) bool
 	// Site describes where the node runs. If Site is nil, the node has no zone.
@@ -126,6 +129,7 @@ type Peers struct {
 	changes    memberChanger
 	surveys    replicaStatusCollector
 	leaderZone leaderZoneMonitor
+	denied     denialExchange
 }
 
 // New returns the Peers of a node whose Raft group has not started yet; see [Peers.Join].
@@ -144,6 +148,7 @@ func New(cfg Config) *Peers {
 	}
 	p := &Peers{
 		clusterView: ns,
+		denied:      denialExchange{clusterView: ns, byNode: map[raftnode.NodeID]denialReport{}},
 		health:      healthChecker{clusterView: ns},
 		memory:      memoryMonitor{clusterView: ns},
 		settings:    settingsInitializer{clusterView: ns},
@@ -182,6 +187,7 @@ const (
 	messageRelay                              // the reports of all learners, from the leader
 	messageZoneLabel                          // the sender's zone and silent voters; it precedes each status report
 	messageMemoryConsumers                    // what takes the sender's memory; it follows each status report during a shortage
+	messageDenials                            // the sender's lasting denials
 )
 
 // IsPeerMessage reports whether a message from another node is for [Peers.Receive] instead of package cell.
@@ -199,6 +205,8 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 		p.clusterView.handleLabelMessage(from, r)
 	case messageMemoryConsumers:
 		p.clusterView.handleConsumers(from, r)
+	case messageDenials:
+		p.denied.handleMessage(from, r)
 	case messageRelay:
 		p.clusterView.handleRelayedReports(r)
 	case messageHash:
@@ -237,6 +245,7 @@ func (p *Peers) Tick() {
 	p.memory.tick(now)
 	p.health.tick(now)
 	p.disks.tick(now)
+	p.denied.tick(now)
 	p.leaders.observe(p.group.Status(), now)
 	p.leaderZone.tick(now)
 	p.clusterView.reportIfDue(now)

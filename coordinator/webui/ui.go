@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/denials"
 	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
@@ -27,7 +28,7 @@ const (
 	RunJob     Action = "request a run of a job"
 )
 
-// Config connects the web UI to its node. All fields except Problems, Jobs, FailedTerms and SpareMemory are required.
+// Config connects the web UI to its node. All fields except Problems, Jobs, FailedTerms, Denials and SpareMemory are required.
 type Config struct {
 	// Cluster is the name of the cluster.
 	Cluster string
@@ -45,6 +46,8 @@ type Config struct {
 	Jobs *jobindex.Index
 	// FailedTerms returns the elections whose leaders keep failing. It is called within Do.
 	FailedTerms func() failedterms.Report
+	// Denials returns the identities that keep being denied. It is called within Do.
+	Denials func() []denials.Denial
 	// Certificates provides the CAs that the node knows. It may be nil.
 	Certificates *certs.ExpiryMonitor
 	// SpareMemory returns how many bytes the node can spend on the lists of locks. It is called within Do.

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/denials"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/advice"
 	"github.com/conch-lock/conch/internal/health"
@@ -143,6 +145,7 @@ func (p *UI) warningState(part *Part, status *api.StatusResponse, now int64) war
 			s.SilentHolders = append(s.SilentHolders, h)
 		}
 	}
+	s.Denials = p.visibleDenials(part)
 	s.Elections = c.leaderlessElections(top(kindElections, ByUrgent, maxLeaderlessCandidates), &s)
 	return s
 }
@@ -207,4 +210,18 @@ func (c *catalog) silentHolder(s *sessions.Session) (h warnings.SilentHolder, ok
 		},
 		LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond), Expiry: expiry,
 	}, true
+}
+
+// visibleDenials returns the lasting denials of the names that the viewer may see.
+func (p *UI) visibleDenials(part *Part) []denials.Denial {
+	if p.cfg.Denials == nil {
+		return nil
+	}
+	return slices.DeleteFunc(p.cfg.Denials(), func(d denials.Denial) bool {
+		filter := part.nameFilter(kindLocks)
+		if d.Kind == rbac.Elections {
+			filter = part.nameFilter(kindElections)
+		}
+		return filter != nil && !filter.Has(d.Name)
+	})
 }

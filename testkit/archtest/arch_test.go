@@ -55,13 +55,14 @@ var direction = []struct {
 	{"coordinator/service",
 		[]string{"api", "sessions", "locks", "elections", "coordinator/rbac", "internal/accesstoken", "internal/password",
 			"raftnode", "coordinator/store", "coordinator/machine",
-			"coordinator/cell", "coordinator/watch", "coordinator/apierror"},
+			"coordinator/cell", "coordinator/watch", "coordinator/apierror", "coordinator/denials"},
 		"it serves clients in turns, without a process, a port or other nodes around it"},
 	{"coordinator/peers", []string{
 		"api", "internal/health", "internal/record", "coordinator/rbac", "raftnode", "coordinator/store", "coordinator/machine",
-		"coordinator/cell", "coordinator/apierror",
+		"coordinator/cell", "coordinator/apierror", "coordinator/denials",
 	},
 		"it talks to other nodes in turns, and knows no client"},
+	{"coordinator/denials", []string{"coordinator/rbac"}, "it follows denied requests, for packages service and peers"},
 	{"coordinator/placement", []string{"api", "internal/health", "raftnode", "coordinator/machine", "coordinator/apierror"},
 		"it decides steps, so that a simulation runs it"},
 	{"coordinator/internal/admission",
@@ -197,7 +198,7 @@ var pure = []string{
 	"internal/record", "sessions", "locks", "elections", "coordinator/rbac", "internal/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/apierror", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/placement",
-	"frontend/etcd/watching",
+	"coordinator/denials", "frontend/etcd/watching",
 }
 
 const unaryCalls = "each unary call has a connection of its own, and no client sees an order between them"

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/denials"
 	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/internal/bounds"
@@ -23,7 +24,7 @@ const (
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
 	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// link, client-ca, zone, zone-name, leader-changes, job-quota, job, election or monitoring.
+	// link, client-ca, zone, zone-name, leader-changes, job-quota, job, election, denied or monitoring.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -98,6 +99,7 @@ type State struct {
 	Elections     []LeaderlessElection
 	ShardGroups   []ShardGroup
 	FailedTerms   failedterms.Report
+	Denials       []denials.Denial
 	// Jobs is the result of [ForJobs] and [ForUnmonitoredJobs].
 	Jobs []Warning
 	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
@@ -142,7 +144,7 @@ func Find(s State) []Warning {
 	}
 	list = append(list, forCertificates(s.Status, s.CAs, s.NowMillis)...)
 	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
-		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), s.Jobs)
+		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), forDenials(s.Status.GetCell(), s.Denials), s.Jobs)
 }
 
 // appendOnce appends w unless the list has a warning with the same key. Several holders can share a lock, and a node can share

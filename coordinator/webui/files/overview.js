@@ -46,6 +46,7 @@ const kinds = {
   },
   election: { word: 'failing', colour: 'amber', view: 'election', says: (_, l) => l.text },
   monitoring: { word: 'monitoring', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
+  denied: { word: 'denied', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   job: { word: 'job', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   link: { word: 'broken link', colour: 'red', view: 'cluster', says: (_, l) => l.text },
   'zone-name': { word: 'zone name', colour: 'amber', view: 'cluster', says: (_, l) => l.text },

@@ -1,0 +1,69 @@
+package denials
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/rbac"
+)
+
+func campaign(name string) rbac.Need {
+	return rbac.Need{Kind: rbac.Elections, Verb: rbac.Acquire, Names: rbac.Exactly(name)}
+}
+
+func never() bool { return false }
+
+func TestDenialIsReportedWhileItRepeats(t *testing.T) {
+	record := rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly("once/backup")}
+	key := rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly("config")}
+	const s, m, h = time.Second, time.Minute, time.Hour
+	for _, c := range []struct {
+		name, identity string
+		need           rbac.Need
+		denied         []time.Duration
+		asked          time.Duration
+		want           string // the reported name
+	}{
+		{"one mistake", "app", campaign("primary"), []time.Duration{0}, 90 * s, ""},
+		{"less than a minute", "app", campaign("primary"), []time.Duration{0, 30 * s, 59 * s}, 90 * s, ""},
+		{"a minute", "app", campaign("primary"), []time.Duration{0, 30 * s, m}, 90 * s, "primary"},
+		{"the client has stopped", "app", campaign("primary"), []time.Duration{0, 30 * s, m}, 4 * m, ""},
+		{"a restart loop with a long backoff", "app", campaign("primary"), []time.Duration{0, 5 * m}, 11 * m, "primary"},
+		{"a daily job", "app", record, []time.Duration{0, 24 * h, 24*h + s}, 48 * h, "backup"},
+		{"a daily job that was removed", "app", record, []time.Duration{0, 24 * h}, 50 * h, ""},
+		{"two mistakes in a week", "app", record, []time.Duration{0, 100 * h}, 100 * h, ""},
+		{"an ordinary key", "app", key, []time.Duration{0, m}, m, ""},
+		{"no credential", rbac.Anonymous, campaign("primary"), []time.Duration{0, m}, m, ""},
+	} {
+		var tracker Tracker
+		for _, at := range c.denied {
+			tracker.Note(c.identity, "10.0.0.1", c.need, at.Milliseconds(), never)
+		}
+		got := ""
+		for _, d := range tracker.Lasting(c.asked.Milliseconds()) {
+			got += d.Name
+		}
+		if got != c.want {
+			t.Errorf("%s: the reported name is %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestFloodOfDenialsIsBoundedAndHidesNoEarlierOne(t *testing.T) {
+	var tracker Tracker
+	for now := int64(0); now <= 2*time.Minute.Milliseconds(); now += 20 {
+		if now%30_000 == 0 {
+			tracker.Note("app", "", campaign("primary"), now, never)
+		}
+		tracker.Note("app", "", campaign(fmt.Sprint("other", now)), now, never)
+		tracker.Note(fmt.Sprint("user", now/20%500), "", campaign("primary"), now+1, never)
+	}
+	list := tracker.Lasting(2 * time.Minute.Milliseconds())
+	if len(list) != MaxReported || list[0].Identity != "app" || list[0].Name != "primary" {
+		t.Errorf("the lasting denials are %v, want %d that start with primary for app", list, MaxReported)
+	}
+	if identities, names := len(tracker.byIdentity), len(tracker.byIdentity["app"]); identities != maxIdentities || names != maxNames {
+		t.Errorf("the tracker has %d identities, and %d names for app, want %d and %d", identities, names, maxIdentities, maxNames)
+	}
+}
