@@ -36,8 +36,8 @@ func TestEveryNodeWarnsAboutIdentityThatKeepsBeingDenied(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		leader := c.nodes[c.waitForLeader()]
 		atNewestLevel(t, leader)
-		submitRights(t, leader, rbac.Anonymous, slices.Concat(withIdentity("root", "admin"), withIdentity("app", ""), withIdentity("team", ""),
-			[]rbac.Change{{Item: &rbac.Settings{Mode: rbac.On}}})...)
+		identities := slices.Concat(withIdentity("root", "admin"), withIdentity("app", ""), withIdentity("team", ""))
+		submitRights(t, leader, rbac.Anonymous, append(identities, rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})...)
 		time.Sleep(time.Second) // The followers end their streams when they apply the change.
 		connect := func(node int, identity string) *testClient {
 			return sendHelloWith(t, dialDRPC(t, c.addressOf(node)), &api.Hello{Credential: tokenOf(identity).Reveal()})

@@ -60,8 +60,11 @@ func TestFloodOfDenialsIsBoundedAndHidesNoEarlierOne(t *testing.T) {
 		tracker.Note(fmt.Sprint("user", now/20%500), "", campaign("primary"), now+1, never)
 	}
 	list := tracker.Lasting(2 * time.Minute.Milliseconds())
-	if len(list) != MaxReported || list[0].Identity != "app" || list[0].Name != "primary" {
-		t.Errorf("the lasting denials are %v, want %d that start with primary for app", list, MaxReported)
+	if len(list) != MaxReported {
+		t.Fatalf("there are %d lasting denials, want %d", len(list), MaxReported)
+	}
+	if want := (Denial{Identity: "app", Kind: rbac.Elections, Name: "primary"}); list[0] != want {
+		t.Errorf("the first lasting denial is %v, want %v", list[0], want)
 	}
 	if identities, names := len(tracker.byIdentity), len(tracker.byIdentity["app"]); identities != maxIdentities || names != maxNames {
 		t.Errorf("the tracker has %d identities, and %d names for app, want %d and %d", identities, names, maxIdentities, maxNames)
