@@ -115,7 +115,7 @@ func (s *jobsState) updateRuns(ctx context.Context, index *jobindex.Index, one *
 func (s *jobsState) updateReplicas(ctx context.Context, index *jobindex.Index, one *jobindex.Snapshot) {
 	if len(one.Jobs) == 0 {
 		s.replicas = table{}
-	} else if replicas, ok := index.ReadReplicas(ctx, one.Jobs[0].Name, one.Now, tabJobParseTime); ok {
+	} else if replicas, ok := index.ReadReplicas(ctx, one.Jobs[0], one.Now, tabJobParseTime); ok {
 		s.replicas = jobReplicaTable(replicas)
 	}
 }

@@ -65,6 +65,10 @@ type Listing struct {
 	Removed map[string]time.Time `json:"removed,omitempty"`
 	// NotesNeed says that the replica keeps the note of NoteNeed true. A replica of version 1.7.0 does not.
 	NotesNeed bool `json:"notes_need,omitempty"`
+	// Crontab describes the whole version of a named crontab, or is nil. Each of the Jobs then has the same hash and time.
+	Crontab *ListedLine `json:"crontab,omitempty"`
+	// HolderToken is the fencing token with which the replica holds the lock of its named crontab, or 0.
+	HolderToken uint64 `json:"holder_token,omitempty"`
 }
 
 // ListedLine describes a replica's line for one job.
@@ -73,6 +77,8 @@ type ListedLine struct {
 	Hash        string `json:"hash,omitempty"`
 	SinceMillis int64  `json:"since_ms"` // when the replica loaded this line, in Unix milliseconds
 	AllowsRun   bool   `json:"allow_run,omitempty"`
+	// Position is the file and the number of a line in a named crontab, as in "/etc/conch.crontab:12".
+	Position string `json:"position,omitempty"`
 }
 
 // ParseListing decodes the value of a key. It returns nil for a key that no replica has written. session is the key's owner, or 0.
@@ -94,6 +100,8 @@ type Replica struct {
 	LineHash  string    `json:"line_hash"`
 	LineSince time.Time `json:"line_since"`
 	AllowsRun bool      `json:"allow_run"` // the replica takes requests to run the job
+	// Role is "holder" or "standby" for a replica of a named crontab, and otherwise empty.
+	Role string `json:"role,omitempty"`
 }
 
 // Coverage is what the listings say about a job. The zero value causes no warning, and also stands for listings that cannot be read.
@@ -101,6 +109,8 @@ type Coverage struct {
 	IsEmpty   bool // no replica is listed, and none has left within MaxRestartTime
 	IsAlone   bool // one replica is listed, which keeps the note of NoteNeed true, and none has left within MaxRestartTime
 	Disagrees bool // two replicas have had different lines for longer than maxDeployTime
+	// Position is the job's file and line if its crontab is named, and otherwise empty. It has only printable characters.
+	Position string
 }
 
 // FindReplicas returns the live replicas of a job in the order of their hosts. listings are all those under the job's ListingPrefix.
@@ -108,6 +118,7 @@ func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Re
 	_, base := SplitName(job)
 	var hasLeft, notesNeed bool
 	var settledHash string
+	holder := findHolder(listings)
 	for _, l := range listings {
 		if left := l.leftAt(base); !left.IsZero() || !l.covers(base) {
 			hasLeft = hasLeft || isRecent(left, now)
@@ -116,13 +127,16 @@ func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Re
 		line := l.Jobs[base]
 		notesNeed = l.NotesNeed
 		since := time.UnixMilli(min(max(line.SinceMillis, 0), latestTime.UnixMilli())).UTC()
-		replicas = append(replicas, Replica{l.Host, l.PID, l.Started, clonePrefix(line.Hash, maxLineHashBytes), since, line.AllowsRun})
+		hash := clonePrefix(line.Hash, maxLineHashBytes)
+		role := l.role(holder)
+		replicas = append(replicas, Replica{l.Host, l.PID, l.Started, hash, since, line.AllowsRun && role != roleStandby, role})
 		if line.Hash != "" && now.Sub(since) > maxDeployTime {
 			settledHash = cmp.Or(settledHash, line.Hash)
 			c.Disagrees = c.Disagrees || line.Hash != settledHash
 		}
 	}
 	c.IsEmpty, c.IsAlone = len(replicas) == 0 && !hasLeft, len(replicas) == 1 && notesNeed && !hasLeft
+	c.Position = findPosition(listings, holder, base)
 	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.PID, b.PID)) })
 	return replicas, c
 }

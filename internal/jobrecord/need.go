@@ -25,6 +25,9 @@ func UpdateNeed(previous Need, own *Listing, others []*Listing, job string, now 
 	_, base := SplitName(job)
 	var hasOlder, hasDeparture bool
 	for _, other := range others {
+		if own.Crontab != nil {
+			other = other.coveringCrontabJob(base)
+		}
 		switch left := other.leftAt(base); {
 		case !left.IsZero():
 			// A stopped replica stays listed while its runs finish, and must not excuse the crash of a successor in that time.

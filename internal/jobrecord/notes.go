@@ -21,6 +21,8 @@ type notes struct {
 	Listed time.Time `json:"listed,omitzero"`
 	// NeedsStandby says that the job needs two live replicas. It applies only together with Listed; see need.go.
 	NeedsStandby bool `json:"needs_standby,omitempty"`
+	// IsInCrontab says that the job belongs to the named crontab directly above its name; see crontab.go.
+	IsInCrontab bool `json:"in_crontab,omitempty"`
 	// Standbys says, by a random ID of each replica, until when the replica waits for a free slot.
 	Standbys map[string]time.Time `json:"standbys,omitempty"`
 }

@@ -131,7 +131,7 @@ func shortenFailure(f *Failure) *Failure {
 
 // shortenNotes returns the parts of the notes that monitoring reads.
 func shortenNotes(n notes) notes {
-	short := notes{Overdue: n.Overdue, Listed: n.Listed, NeedsStandby: n.NeedsStandby}
+	short := notes{Overdue: n.Overdue, Listed: n.Listed, NeedsStandby: n.NeedsStandby, IsInCrontab: n.IsInCrontab}
 	if n.Skipped != nil {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}

@@ -3,6 +3,8 @@ package crontab
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
+	"strings"
 
 	"golang.org/x/crypto/argon2"
 )
@@ -18,6 +20,16 @@ const (
 // lineText returns what the replicas of a job must agree on. It leaves out the variables, which often differ between machines.
 func lineText(job *Job) string {
 	return fmt.Sprintf("%q %q %q %q %q", job.Expression, job.Schedule.Zone, job.Flags, job.Command, job.Input)
+}
+
+// crontabText is like lineText for all jobs of a named crontab. It does not depend on the order of the lines.
+func crontabText(jobs []Job) string {
+	lines := make([]string, len(jobs))
+	for i := range jobs {
+		lines[i] = fmt.Sprintf("%q %q %s", jobs[i].Name, jobs[i].User, lineText(&jobs[i]))
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
 }
 
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.

@@ -18,6 +18,7 @@ const maxAmendAttempts = 5
 type order struct {
 	loadedJob
 	group *group
+	term  *term // nil unless the replica is the holder of a named crontab
 	// lineCtx ends when the job's line is changed or removed, or the scheduler stops.
 	lineCtx context.Context
 	// isNewDue reports that no earlier order has brought the due time to the worker.

@@ -56,6 +56,9 @@ type Job struct {
 	// Connection is equal for jobs that reach the cluster with the same settings.
 	Connection string
 
+	// HolderToken is the fencing token of the named crontab's lock while this replica holds it, and otherwise 0. The scheduler sets it.
+	HolderToken uint64
+
 	hasLabel       bool   // the crontab is named, and a "# conch:" comment labels the job
 	generatedLabel string // the valid name that Ansible or Puppet has given the job, or ""
 }

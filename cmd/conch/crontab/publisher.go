@@ -40,6 +40,7 @@ type listedLine struct {
 	hash      string // empty until it is computed
 	since     time.Time
 	allowsRun bool
+	position  string // empty unless the crontab is named
 }
 
 // listedFile is the scheduler's message to a publisher.
@@ -58,6 +59,7 @@ type publisher struct {
 
 	job      *Job                  // any job of the group, for its connection settings
 	lines    map[string]listedLine // by the name of the job
+	crontab  listedLine            // the whole crontab, if it is named; its hash and its time then stand for those of each line
 	removed  map[string]time.Time  // when an edit took each job away, for at least listingTTL
 	session  *listingSession       // nil until the first keys are written
 	rejected map[string]time.Time  // when a role or a quota last rejected each key
@@ -150,15 +152,30 @@ func (p *publisher) updateLines(f listedFile) {
 			line = listedLine{text: text, since: now}
 		}
 		line.allowsRun = job.AllowRun
+		if job.Crontab != "" {
+			line.position = jobrecord.ShortenPosition(job.Position())
+		}
 		p.lines[job.Name] = line
 	}
 	for name := range old {
 		p.removed[name] = now
 	}
+	if p.job.Crontab == "" {
+		return
+	}
+	if text := crontabText(f.jobs); text != p.crontab.text {
+		p.crontab = listedLine{text: text, since: now}
+	}
 }
 
 // hashLines computes the missing hashes, and reports whether there were any.
 func (p *publisher) hashLines() (isChanged bool) {
+	if p.job.Crontab != "" {
+		if p.crontab.hash == "" {
+			p.crontab.hash, isChanged = hashLine(p.job.Crontab, p.crontab.text), true
+		}
+		return isChanged
+	}
 	for name, line := range p.lines {
 		if line.hash == "" && p.ctx.Err() == nil {
 			line.hash, isChanged = hashLine(name, line.text), true
@@ -251,7 +268,10 @@ func (p *publisher) openSession() (*listingSession, error) {
 func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time) map[string]string {
 	onCluster := func(t time.Time) time.Time { return t.Add(clockOffset).UTC().Truncate(time.Millisecond) }
 	own := jobrecord.Listing{Host: jobrecord.TruncateText(p.roster.cfg.Host), PID: p.roster.pid, Started: onCluster(p.roster.started)}
-	own.NotesNeed = true
+	own.NotesNeed, own.HolderToken = true, p.job.HolderToken
+	if p.job.Crontab != "" {
+		own.Crontab = &jobrecord.ListedLine{Hash: p.crontab.hash, SinceMillis: onCluster(p.crontab.since).UnixMilli()}
+	}
 	if !stopped.IsZero() {
 		own.Stopped = onCluster(stopped)
 	}
@@ -268,7 +288,9 @@ func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time)
 	}
 	for name, line := range p.lines {
 		l, base := listingOf(name)
-		l.Jobs[base] = jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli(), AllowsRun: line.allowsRun}
+		listed := *cmp.Or(own.Crontab, &jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli()})
+		listed.AllowsRun, listed.Position = line.allowsRun, line.position
+		l.Jobs[base] = listed
 	}
 	for name, at := range p.removed {
 		l, base := listingOf(name)

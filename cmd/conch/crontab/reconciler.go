@@ -29,6 +29,14 @@ type loadedFile struct {
 	denials     map[string]string // the result of denialCauses
 }
 
+// add appends the current order of a job.
+func (f *loadedFile) add(o order, job *Job) {
+	f.jobs = append(f.jobs, o)
+	if len(job.Unsupported) > 0 {
+		f.unsupported[job.Name] = job.Unsupported[0].Cause
+	}
+}
+
 // reconciler is the goroutine that keeps the records true between due times. It never causes a call. It logs no failures, because its next
 // round tries again, and the workers report whatever keeps a job from running.
 type reconciler struct {
@@ -91,7 +99,8 @@ func (c *reconciler) reconcile(o order) {
 	}
 	c.amend(o, func(r *once.Record, cluster time.Time) bool {
 		o.noteContest(r)
-		isReplaced := jobrecord.ReplaceWithdrawn(r, o.job.Schedule, cluster.Add(-time.Since(o.loaded)))
+		isStandby := o.job.Crontab != "" && o.term == nil // Its schedule is not in force.
+		isReplaced := !isStandby && jobrecord.ReplaceWithdrawn(r, o.job.Schedule, cluster.Add(-time.Since(o.loaded)))
 		visitInterval := reconcileInterval * time.Duration(1+len(c.file.jobs)/maxJobsPerRound)
 		cause := cmp.Or(c.file.denials[o.job.Name], c.file.unsupported[o.job.Name])
 		isNoted := jobrecord.SetUnsupported(r, c.host, cause, cluster, visitInterval)

@@ -49,7 +49,8 @@ type Scheduler struct {
 	Processes  Processes
 	Roster     Roster
 	Mailer     Mailer
-	MaxRunning int // the limit of simultaneous calls, or 0
+	Locker     Locker // nil unless the crontab is named
+	MaxRunning int    // the limit of simultaneous calls, or 0
 	Signals    <-chan os.Signal
 
 	Messages *report.Printer // formats times and errors for the log
@@ -62,12 +63,14 @@ type Scheduler struct {
 	reconciler   *reconciler
 	health       *health
 	stopNotifier context.CancelFunc
+	standby      *standby // nil unless the replica waits for the lock of its named crontab
+	term         *term    // nil unless the replica holds that lock
 	lastTick     time.Time
 	workers      sync.WaitGroup
 	slots        chan struct{} // holds a value for each call
 
 	mu      sync.Mutex
-	running map[int]string // the job of each process, by process ID
+	running map[int]*Job // the job of each process, by process ID
 }
 
 // scheduledJob is the scheduler's side of a worker.
@@ -82,10 +85,11 @@ type scheduledJob struct {
 // Run calls the jobs until a signal asks it to stop, and then waits for the running commands. It returns 0, or the signal that it
 // has forwarded to those commands because the request was repeated. It returns an error if the cluster denies every job at the start.
 func (s *Scheduler) Run() (syscall.Signal, error) {
-	s.running, s.slots = map[int]string{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
+	s.running, s.slots = map[int]*Job{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
 	s.id, s.reconciler = rand.Text(), newReconciler(s.Host, s.Roster)
 	s.workers.Go(s.reconciler.run)
 	notifier := s.startNotifier()
+	s.startStandby()
 	timer := time.NewTimer(s.tick())
 	defer timer.Stop()
 	for {
@@ -98,6 +102,13 @@ func (s *Scheduler) Run() (syscall.Signal, error) {
 				notifier.notifyOfExit()
 				return 0, atStart
 			}
+			timer.Reset(s.tick())
+		case e := <-s.lockEvents():
+			if s.applyLockEvent(e) {
+				timer.Reset(s.tick())
+			}
+		case <-s.lockLost():
+			s.returnToStandby()
 			timer.Reset(s.tick())
 		case <-s.Processes.Changed():
 			s.reap(0)
@@ -120,18 +131,36 @@ func isStopRequest(sig os.Signal) bool {
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
 	jobs, isRejected := s.Load()
+	if s.term != nil {
+		jobs = s.term.withToken(jobs)
+	}
 	s.health.setJobs(jobs)
 	denied, _ := s.health.denials()
 	s.Roster.SetJobs(jobs, denied)
 	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}, denied: denied, denials: denialCauses(jobs, denied)}
 	now := time.Now()
+	switch {
+	case s.standby != nil:
+		s.tickStandby(jobs, file, now)
+	case s.term != nil:
+		startSweep := s.term.load(jobs, s.lastTick, now)
+		s.updateWorkers(jobs, file, now, func(*Job) Store { return s.term.hold })
+		startSweep()
+	default:
+		s.updateWorkers(jobs, file, now, s.Open)
+	}
+	return time.Until(now.Truncate(tickInterval).Add(tickInterval))
+}
+
+// updateWorkers starts and ends workers to match the jobs, and sends them their orders. open is like Open.
+func (s *Scheduler) updateWorkers(jobs []Job, file loadedFile, now time.Time, open func(*Job) Store) {
 	oldJobs, oldGroups := s.jobs, s.groups
 	s.jobs, s.groups = make(map[string]*scheduledJob, len(jobs)), map[string]*group{}
 	for i := range jobs {
 		job := &jobs[i]
 		g := cmp.Or(s.groups[job.Connection], oldGroups[job.Connection])
 		if g == nil {
-			g = newGroup(s.Open(job))
+			g = newGroup(open(job))
 		}
 		scheduled := oldJobs[job.Name]
 		if scheduled == nil {
@@ -141,14 +170,14 @@ func (s *Scheduler) tick() time.Duration {
 		delete(oldJobs, job.Name)
 		delete(oldGroups, job.Connection)
 		s.update(scheduled, job, g, now)
-		file.jobs = append(file.jobs, scheduled.order)
-		if len(job.Unsupported) > 0 {
-			file.unsupported[job.Name] = job.Unsupported[0].Cause
-		}
+		file.add(scheduled.order, job)
 	}
 	s.reconciler.setFile(file)
 	for _, name := range slices.Sorted(maps.Keys(oldJobs)) {
 		oldJobs[name].cancel()
+		if s.term != nil { // The sweeper retires the job.
+			continue
+		}
 		s.Warn("%s: removed from the file, and will be reported as late: when no replica has the line any more, run %s",
 			report.Escape(name), removalCommand(oldJobs[name].order.job))
 	}
@@ -157,7 +186,6 @@ func (s *Scheduler) tick() time.Duration {
 		g.store.Close()
 	}
 	s.lastTick = now
-	return time.Until(now.Truncate(tickInterval).Add(tickInterval))
 }
 
 // removalCommand returns the command that retires a job.
@@ -171,7 +199,7 @@ func removalCommand(job *Job) string {
 func (s *Scheduler) startWorker() *scheduledJob {
 	j := &scheduledJob{orders: make(chan order, 1), cancelLine: func() {}}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
-	j.order.isContested = new(atomic.Bool)
+	j.order.isContested, j.order.term = new(atomic.Bool), s.term
 	w := &worker{scheduler: s, orders: j.orders, state: jobState{replica: s.id}}
 	s.workers.Go(func() { w.run(j.ctx) })
 	return j
@@ -213,7 +241,7 @@ func (s *Scheduler) start(ctx context.Context, job *Job, request *run.JobRequest
 	}
 	pid, link, err := s.Processes.Start(job, request)
 	if err == nil {
-		s.running[pid] = job.Name
+		s.running[pid] = job
 	}
 	return link, err
 }
@@ -224,10 +252,10 @@ func (s *Scheduler) reap(forwarded syscall.Signal) (running int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, exit := range s.Processes.Reap() {
-		name, isCall := s.running[exit.PID]
+		job, isCall := s.running[exit.PID]
 		delete(s.running, exit.PID)
 		if isCall && exit.Signal != 0 && exit.Signal != forwarded {
-			s.Warn("%s: conch once died from signal %d (%v)", report.Escape(name), exit.Signal, exit.Signal)
+			s.Warn("%s: conch once died from signal %d (%v)", report.Escape(job.Name), exit.Signal, exit.Signal)
 		}
 	}
 	return len(s.running)
@@ -241,15 +269,20 @@ func (s *Scheduler) stop() (forwarded syscall.Signal) {
 	}
 	close(s.reconciler.files)
 	s.stopNotifier()
+	s.endStandby()
 	s.workers.Go(s.Roster.Stop)
 	running := s.reap(0)
 	if running > 0 {
 		s.Warn("stopping when the running jobs have ended; a second signal is forwarded to them")
 	}
+	if s.handOver() {
+		s.Warn("keeping the crontab's lock until the lines that share a flock file have ended")
+	}
 	for running > 0 {
 		select {
 		case <-s.Processes.Changed():
 			running = s.reap(forwarded)
+			s.handOver()
 		case sig := <-s.Signals:
 			if isStopRequest(sig) && time.Since(requested) >= duplicateSignalWindow {
 				forwarded = sig.(syscall.Signal)

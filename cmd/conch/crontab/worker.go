@@ -214,16 +214,20 @@ func (w *worker) decide() (decision, error) {
 	if err := w.checkAccess(); err != nil {
 		return decision{}, err
 	}
+	if found.ModRevision == 0 && w.term.holdsBack(&found.Record) { // The sweeper declares the job, possibly with a pause.
+		return decision{delay: pollInterval}, nil
+	}
 	w.logMissed(w.state.settleSuperseded(&found.Record))
 	w.noteContest(&found.Record)
 	last, _ := found.Record.LastRun()
 	isExplained := last.Token == w.endedHolder && w.explainLoss(&found.Record)
-	if isChanged := w.state.examine(&found.Record, now, found.Clock); !isChanged && !isExplained {
+	isChanged := w.state.examine(&found.Record, now, found.Clock)
+	if isMarked := jobrecord.SetInCrontab(&found.Record, w.term != nil); !isChanged && !isExplained && !isMarked {
 		w.state.mayDeclare = false
 	} else if isStale := w.update(found); isStale {
 		return decision{delay: time.Millisecond}, nil
 	}
-	d := w.state.decide(&found.Record, now, found.Clock)
+	d := w.term.restrict(w.state.decide(&found.Record, now, found.Clock), &w.state, &found)
 	if d.isCall && w.rival != 0 {
 		d.holder = w.rival
 	}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ const shownDueTimes = 3
 // CrontabJob is a job in the file of conch cron.
 type CrontabJob struct {
 	Name, Command string
+	Position      string // the file and the line; empty unless the crontab is named
 	Schedule      once.Schedule
 }
 
@@ -25,6 +27,7 @@ func (p *Printer) Crontab(jobs []CrontabJob) error {
 		GraceMillis int64       `json:"grace_ms"`
 		Command     string      `json:"command"`
 		Next        []time.Time `json:"next"`
+		Position    string      `json:"position,omitempty"`
 	}
 	entries, rows, now := []entry{}, [][]string(nil), p.Now()
 	for _, job := range jobs {
@@ -35,8 +38,13 @@ func (p *Printer) Crontab(jobs []CrontabJob) error {
 			due = s.Period(due).End.In(s.Zone)
 			e.Next, times = append(e.Next, due), append(times, due.Format("Mon 2006-01-02 15:04"))
 		}
+		e.Position = job.Position
 		entries = append(entries, e)
-		rows = append(rows, []string{Escape(e.Name), e.Cron, Escape(e.Zone), ExactDuration(s.Grace), strings.Join(times, ", ")})
+		row := []string{Escape(e.Name), e.Cron, Escape(e.Zone), ExactDuration(s.Grace), strings.Join(times, ", ")}
+		if job.Position != "" {
+			row = slices.Insert(row, 1, Escape(job.Position))
+		}
+		rows = append(rows, row)
 	}
 	if p.JSON {
 		return p.WriteJSON(map[string]any{"jobs": entries})
@@ -44,7 +52,11 @@ func (p *Printer) Crontab(jobs []CrontabJob) error {
 	if len(rows) == 0 {
 		return nil
 	}
+	header := []string{"JOB", "SCHEDULE", "TIME ZONE", "GRACE", "NEXT DUE TIMES"}
+	if jobs[0].Position != "" {
+		header = slices.Insert(header, 1, "LINE")
+	}
 	t := p.newTextReport()
-	t.addTable("", []string{"JOB", "SCHEDULE", "TIME ZONE", "GRACE", "NEXT DUE TIMES"}, rows)
+	t.addTable("", header, rows)
 	return t.write()
 }

@@ -188,13 +188,14 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		Late     bool             `json:"late,omitempty"`
 		Invalid  bool             `json:"invalid,omitempty"`
 		Declared *declarationJSON `json:"declared,omitempty"`
+		Position string           `json:"position,omitempty"` // the file and the line in a named crontab
 		JobState
 
 		schedule string // empty if the record describes no job
 	}
 	of := func(j Job) entry {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Invalid: j.Invalid != nil}
-		e.Problem = jobrecord.ProblemForJSON(j.Problem())
+		e.Problem, e.Position = jobrecord.ProblemForJSON(j.Problem()), j.Coverage.Position
 		summary, ok := j.Summarize()
 		if !ok {
 			e.JobState = j.State()
@@ -235,7 +236,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 				started, result, host = p.FormatTime(e.Last.Started), e.Last.describeResult(), Escape(e.Last.Host)
 			}
 			return []string{
-				Escape(e.Name), strings.TrimPrefix(e.schedule, "every "), started, result, host,
+				j.Coverage.WithPosition(Escape(e.Name)), strings.TrimPrefix(e.schedule, "every "), started, result, host,
 				next, fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
@@ -255,17 +256,18 @@ func (p *Printer) Job(j Job) error {
 			Pause       *pauseJSON          `json:"pause,omitempty"`
 			Declared    *declarationJSON    `json:"declared,omitempty"`
 			Replicas    []jobrecord.Replica `json:"replicas"`
+			Position    string              `json:"position,omitempty"`
 			JobState
 		}{
 			j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary),
-			j.Replicas, j.State(),
+			j.Replicas, j.Coverage.Position, j.State(),
 		})
 	}
 	if !isJob {
 		return p.Line("no recorded run of %s: list the jobs with conch jobs ls", Escape(j.Name))
 	}
 	t := p.newTextReport()
-	t.addLine("%s: %s", Escape(j.Name), describeSchedule(&summary))
+	t.addLine("%s: %s", j.Coverage.WithPosition(Escape(j.Name)), describeSchedule(&summary))
 	if since := summary.DeclaredSince; !since.IsZero() {
 		t.addLine("scheduled since %s", p.FormatTime(since))
 	}
@@ -370,13 +372,16 @@ func (t *textReport) addReplicas(replicas []jobrecord.Replica) {
 		return
 	}
 	var rows [][]string
+	header := []string{"REPLICA", "PID", "STARTED", "LINE HASH", "LINE LOADED"}
 	for _, r := range replicas {
-		rows = append(rows, []string{
-			Escape(r.Host), fmt.Sprint(r.PID), t.p.FormatTime(r.Started), Escape(r.LineHash), t.p.FormatTime(r.LineSince),
-		})
+		row := []string{Escape(r.Host), fmt.Sprint(r.PID), t.p.FormatTime(r.Started), Escape(r.LineHash), t.p.FormatTime(r.LineSince)}
+		if r.Role != "" {
+			header, row = []string{"REPLICA", "PID", "STARTED", "CRONTAB HASH", "LOADED", "ROLE"}, append(row, r.Role)
+		}
+		rows = append(rows, row)
 	}
 	t.addLine("")
-	t.addTable("", []string{"REPLICA", "PID", "STARTED", "LINE HASH", "LINE LOADED"}, rows)
+	t.addTable("", header, rows)
 }
 
 // addOutput adds the output that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.

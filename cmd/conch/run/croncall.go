@@ -46,7 +46,7 @@ func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
 		return nil
 	case took == 0 && IsOutage(err):
 		j.link.Send(child.Report{Progress: child.Unavailable})
-	case errors.Is(err, errStopped):
+	case errors.Is(err, errStopped), errors.Is(err, errNotHolder):
 		a.printf("%s: %v", name, err)
 		return nil
 	case errors.As(err, &status) && status.Err == nil:

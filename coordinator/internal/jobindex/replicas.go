@@ -114,15 +114,16 @@ func (x *Index) getListingKeys(prefixes []string) (keys [][]store.Record) {
 func (x *Index) addCoverage(ctx context.Context, s *Snapshot, entries []*entry, parseTime time.Duration) bool {
 	prefixOf := map[int]string{} // by the index of the job
 	for i, j := range s.Jobs {
-		if j.Summary != nil && jobrecord.WasListed(&j.Record) {
+		if j.Summary != nil && (jobrecord.WasListed(&j.Record) || jobrecord.IsInCrontab(&j.Record)) {
 			prefixOf[i] = jobrecord.ListingPrefix(j.Name)
 		}
 	}
 	listings, ok := x.readListings(ctx, slices.Compact(slices.Sorted(maps.Values(prefixOf))), parseTime)
 	for i, prefix := range prefixOf {
 		if found, isKnown := listings[prefix]; isKnown {
-			_, coverage := jobrecord.FindReplicas(found, s.Jobs[i].Name, s.Now)
-			s.Jobs[i].Summary = entries[i].summaryWith(coverage)
+			j := &s.Jobs[i]
+			_, coverage := jobrecord.FindReplicas(jobrecord.WithStandbys(found, &j.Record, j.Name), j.Name, s.Now)
+			j.Summary = entries[i].summaryWith(coverage)
 		}
 	}
 	return ok
@@ -142,10 +143,13 @@ func (e *entry) summaryWith(coverage jobrecord.Coverage) *jobrecord.Summary {
 }
 
 // ReadReplicas returns the live replicas of a job. ok is false if they are unknown.
-func (x *Index) ReadReplicas(ctx context.Context, name string, now time.Time, parseTime time.Duration) (_ []jobrecord.Replica, ok bool) {
-	prefix := jobrecord.ListingPrefix(name)
+func (x *Index) ReadReplicas(ctx context.Context, j Job, now time.Time, parseTime time.Duration) (_ []jobrecord.Replica, ok bool) {
+	prefix := jobrecord.ListingPrefix(j.Name)
 	byPrefix, _ := x.readListings(ctx, []string{prefix}, parseTime)
 	listings, ok := byPrefix[prefix]
-	replicas, _ := jobrecord.FindReplicas(listings, name, now)
+	if j.Summary != nil {
+		listings = jobrecord.WithStandbys(listings, &j.Record, j.Name)
+	}
+	replicas, _ := jobrecord.FindReplicas(listings, j.Name, now)
 	return replicas, ok
 }

@@ -61,7 +61,11 @@ func forJob(j *jobindex.Job, now time.Time) Warning {
 	if bounds.CheckName(j.Name) != nil { // Any key can be written, but conch jobs status accepts only the name of a lock.
 		hint = "conch jobs ls --check"
 	}
-	w.Text = fmt.Sprintf("job %s %s: see %s", quoteIfNeeded(j.Name), problem, hint)
+	subject := quoteIfNeeded(j.Name)
+	if j.Summary != nil {
+		subject = j.Coverage.WithPosition(subject)
+	}
+	w.Text = fmt.Sprintf("job %s %s: see %s", subject, problem, hint)
 	return w
 }
 

@@ -22,6 +22,8 @@ const (
 	// CronInputVariable passes a job's standard input from conch cron to its call. The text may be a password, and all users can read
 	// a process's arguments.
 	CronInputVariable = "CONCH_CRON_INPUT"
+	// CronVariablesVariable passes the variables that only a job's command may see in the same way.
+	CronVariablesVariable = "CONCH_CRON_VARIABLES"
 )
 
 // EventVariables returns the names of the environment variables that describe a change to the command of conch kv watch.
@@ -110,14 +112,15 @@ func CallEnvironment(a *App) []string {
 // environmentWith returns this process's environment without its connection settings and the variables named in not, followed by own.
 func environmentWith(a *App, not, own []string) []string {
 	drop := map[string]bool{
-		CellVariable:       true,
-		"CONCH_CACERT":     true,
-		"CONCH_CERT":       true,
-		"CONCH_KEY":        a.Global.inNodeEnvironment, // the key of the node's certificate
-		tlsKeyVariable:     true,
-		CredentialVariable: true,
-		CronInputVariable:  true,
-		"CONCH_INSECURE":   true,
+		CellVariable:          true,
+		"CONCH_CACERT":        true,
+		"CONCH_CERT":          true,
+		"CONCH_KEY":           a.Global.inNodeEnvironment, // the key of the node's certificate
+		tlsKeyVariable:        true,
+		CredentialVariable:    true,
+		CronInputVariable:     true,
+		CronVariablesVariable: true,
+		"CONCH_INSECURE":      true,
 	}
 	for _, name := range not {
 		drop[name] = true

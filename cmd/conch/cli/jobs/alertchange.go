@@ -95,6 +95,7 @@ func (s *sentAlert) is(state jobrecord.State) bool { return s.State == state.Str
 type alertChange struct {
 	name            string // of the job, or the ID of the warning
 	isStatusWarning bool
+	subject         string // the job's name with its file and line; empty for a warning
 	text            string // of the message; empty if only the record changes
 	state           string // for the command's environment
 	isReminder      bool

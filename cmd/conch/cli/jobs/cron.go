@@ -109,17 +109,30 @@ func (o *cronOptions) run(ctx context.Context, a *app.App, args []string) error 
 func printCrontab(a *app.App, jobs []crontab.Job) error {
 	var list []report.CrontabJob
 	for _, job := range jobs {
-		list = append(list, report.CrontabJob{Name: job.Name, Schedule: job.Schedule, Command: job.Command})
+		entry := report.CrontabJob{Name: job.Name, Schedule: job.Schedule, Command: job.Command}
+		if job.Crontab != "" {
+			entry.Position = job.Position()
+		}
+		list = append(list, entry)
 	}
-	return a.StdoutPrinter().Crontab(list)
+	err := a.StdoutPrinter().Crontab(list)
+	if len(jobs) > 0 && jobs[0].Crontab != "" {
+		a.Notify("These lines run on one machine only. Leave log rotation, cleanup and health checks of each machine in its own cron.")
+	}
+	return err
 }
 
 // runJob replaces this process by the call of the job that --run names.
 func (o *cronOptions) runJob(a *app.App, file *crontabFile) error {
-	i := slices.IndexFunc(file.jobs, func(job crontab.Job) bool { return job.Name == o.jobName })
+	i := slices.IndexFunc(file.jobs, func(job crontab.Job) bool {
+		return job.Name == o.jobName || (o.name != "" && job.Name == o.name+"/"+o.jobName)
+	})
 	if i < 0 {
-		return app.UsageErrorf("%s has no job %s: list its jobs with %s",
-			file.path, app.Quote(o.jobName), shellcmd.Format("conch cron --check %s", file.path))
+		check := shellcmd.Format("conch cron --check %s", file.path)
+		if o.name != "" {
+			check = shellcmd.Format("conch cron --check --crontab-name=%s %s", o.name, file.path)
+		}
+		return app.UsageErrorf("%s has no job %s: list its jobs with %s", file.path, app.Quote(o.jobName), check)
 	}
 	job := &file.jobs[i]
 	for _, u := range job.Unsupported {
@@ -151,6 +164,7 @@ func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
 		Open:       connector.open,
 		Processes:  cronProcesses{pool, a},
 		Mailer:     cronMailer{pool, a, file.path},
+		Locker:     connector.locker(o.name),
 		MaxRunning: o.maxRunning,
 		Signals:    signals,
 		Messages:   a.Printer(a.Err),

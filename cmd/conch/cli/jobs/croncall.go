@@ -46,6 +46,7 @@ func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
 		f.Lookup(name).Hidden = true
 	}
 	addCronOutputFlag(c)
+	r.addCronHolderFlags(c)
 }
 
 // applyCrontab completes the options of a call that conch cron has started.
@@ -121,6 +122,7 @@ func callArguments(a *app.App, job *crontab.Job, mode ...string) []string {
 		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(),
 		"--" + cronDirFlag + "=" + job.Directory(), "--" + cronMailFlag + "=" + mailTo,
 	}
+	own = append(own, cronHolderArgs(job)...)
 	return slices.Concat(own, mode, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
 }
 

@@ -16,12 +16,15 @@ import (
 
 // connectionKey returns a text that is equal for jobs whose calls connect in the same way. call has parsed the job's flags and environment.
 func connectionKey(call *app.App, job *crontab.Job) string {
+	if job.Crontab != "" {
+		return ""
+	}
 	cmd := call.Cmd
 	var settings []string
 	if u := call.Global.URL(); u != nil {
 		settings = append(settings, secretfile.RedactTokens(u.Text())) // A token's ID remains.
 	}
-	for _, name := range []string{"endpoints", "cell", "credential-file", "cacert", "cert", "key", "insecure", "timeout"} {
+	for _, name := range append([]string{"timeout"}, connectionFlags...) {
 		if app.IsFlagSet(cmd, name) {
 			settings = append(settings, name+"="+cmd.Flags().Lookup(name).Value.String())
 		}

@@ -14,20 +14,7 @@ import (
 // jobEnvironment returns the environment of a job's calls: that of this process, its connection flags, and the file's variables.
 // CONCH_URL keeps its token, because a call can outlive this process. The call hides the token from the job's command.
 func jobEnvironment(a *app.App, job *crontab.Job) []string {
-	env := callEnvironment{}
-	for _, entry := range app.CallEnvironment(a) {
-		name, value, _ := strings.Cut(entry, "=")
-		env[name] = value
-	}
-	for _, entry := range job.Variables {
-		name, value, _ := strings.Cut(entry, "=")
-		env.override(name, value)
-	}
-	var entries []string
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		entries = append(entries, name+"="+env[name])
-	}
-	return entries
+	return newCallEnvironment(app.CallEnvironment(a)).with(callVariables(job))
 }
 
 // processEnvironment is jobEnvironment with the job's input, and the variables that cron sets: SHELL, and LOGNAME if the user has a name.
@@ -42,6 +29,27 @@ func processEnvironment(a *app.App, job *crontab.Job) []string {
 
 // callEnvironment maps the names of variables to their values.
 type callEnvironment map[string]string
+
+func newCallEnvironment(entries []string) callEnvironment {
+	env := callEnvironment{}
+	for _, entry := range entries {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	return env
+}
+
+// with applies the variables of a crontab, and returns all NAME=VALUE entries.
+func (env callEnvironment) with(variables []string) (entries []string) {
+	for _, entry := range variables {
+		name, value, _ := strings.Cut(entry, "=")
+		env.override(name, value)
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		entries = append(entries, name+"="+env[name])
+	}
+	return entries
+}
 
 // override sets a variable of the crontab. In a crontab the later setting wins, although a URL otherwise takes precedence. Without
 // this rule, a job with its own credential file would run with the token of the scheduler.

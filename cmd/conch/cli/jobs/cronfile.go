@@ -185,11 +185,14 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 		return fmt.Errorf("only flags may follow the name, got %s: start a remark with #", app.Quote(strings.Join(job.Flags, " ")))
 	}
 	reserved := []string{"cron", "every", "at", "help", cronCallFlag, cronRunFlag, cronRequestFlag, cronPrefixOutputFlag}
-	reserved = append(reserved, cronDirFlag, cronInputFlag, cronMailFlag)
+	reserved = append(reserved, cronDirFlag, cronInputFlag, cronMailFlag, cronCrontabFlag, cronHolderFlag, cronVariablesFlag)
 	for _, name := range reserved {
 		if call.Cmd.Flags().Changed(name) {
 			return fmt.Errorf("remove --%s: the job's own line gives its schedule and command", name)
 		}
+	}
+	if err := checkOwnConnection(call, job); err != nil {
+		return err
 	}
 	if err := errors.Join(call.Cmd.Flags().Set("cron", job.Expression), call.ApplyEnvironment(call.Cmd)); err != nil {
 		return err

@@ -83,7 +83,7 @@ ignores that job's own earlier failure.`,
 				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, rbac.Beginning(prefix), func(j report.Job) {
 					found = found || jobrecord.IsJob(&j.Record) || j.Invalid != nil
 					if problem := j.Problem(); check && problem != "" {
-						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
+						problems = append(problems, "job "+j.Coverage.WithPosition(report.Escape(j.Name))+" "+problem)
 					}
 				}))
 			})

@@ -142,7 +142,7 @@ func (n *notifier) findJobChanges(ctx context.Context, c *sdk.Client) error {
 		before, hasKeys := sent[name]
 		delete(sent, name)
 		change := compareAlert(before, status)
-		change.name = name
+		change.name, change.subject = name, j.Coverage.WithPosition(name)
 		n.addChange(change, before, hasKeys)
 		if status.alert != "" {
 			n.alertingJobs++
@@ -254,7 +254,7 @@ func (n *notifier) deliver(ctx context.Context, m alertChange) error {
 
 // send passes a message only as input and in variables, because any client can choose the name of a job.
 func (n *notifier) send(ctx context.Context, m alertChange) error {
-	subject, line := m.name, "job "+m.name+" "+m.text
+	subject, line := m.name, "job "+m.subject+" "+m.text
 	if m.isStatusWarning {
 		subject, line = warningSubject, m.text
 	}

@@ -24,6 +24,8 @@ type onceOptions struct {
 	isCronRun     bool   // the value of cronRunFlag
 	mailTo        string // the value of cronMailFlag
 	allowRun      bool   // the value of --allow-run, which only conch cron reads
+
+	commandVariables []string // the value of cronVariablesFlag
 }
 
 // OnceCommand returns the command conch once.
@@ -135,12 +137,12 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
-		return run.CronCall(ctx, runopts.NewProgram(a), r.Request, r.Job)
+		return run.CronCall(ctx, r.newProgram(a), r.Request, r.Job)
 	}
 	if !r.Manual && !app.IsFlagSet(a.Cmd, "timeout") {
 		r.OutageWait = outageWait(r.Schedule, a.Now())
 	}
-	return run.Once(ctx, runopts.NewProgram(a), r.Request, r.Job)
+	return run.Once(ctx, r.newProgram(a), r.Request, r.Job)
 }
 
 func onceRun() *cobra.Command {

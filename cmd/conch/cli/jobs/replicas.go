@@ -30,7 +30,7 @@ func loadReplicas(ctx context.Context, c *sdk.Client, jobs ...*report.Job) error
 		}
 	}
 	for _, j := range jobs {
-		replicas, coverage := jobrecord.FindReplicas(listings, j.Name, j.Now)
+		replicas, coverage := jobrecord.FindReplicas(jobrecord.WithStandbys(listings, &j.Record, j.Name), j.Name, j.Now)
 		j.Replicas, j.Coverage = append([]jobrecord.Replica{}, replicas...), coverage
 	}
 	return nil
@@ -40,7 +40,7 @@ func loadReplicas(ctx context.Context, c *sdk.Client, jobs ...*report.Job) error
 func groupListedJobs(jobs []report.Job) map[string][]*report.Job {
 	groups := map[string][]*report.Job{}
 	for i := range jobs {
-		if j := &jobs[i]; jobrecord.WasListed(&j.Record) {
+		if j := &jobs[i]; jobrecord.WasListed(&j.Record) || jobrecord.IsInCrontab(&j.Record) {
 			prefix := jobrecord.ListingPrefix(j.Name)
 			groups[prefix] = append(groups[prefix], j)
 		}
