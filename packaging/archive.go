@@ -22,7 +22,8 @@ func buildArchive(r *artifacts, p *builtBinary, shared string) error {
 	}
 	if p.os == "linux" {
 		parts = append(parts, [2]string{"files/conch.toml", "conch.toml"}, [2]string{"files/conch.service", "conch.service"},
-			[2]string{"files/conch-backup.service", "conch-backup.service"}, [2]string{"files/conch-cron.service", "conch-cron.service"})
+			[2]string{"files/conch-backup.service", "conch-backup.service"}, [2]string{"files/conch-cron.service", "conch-cron.service"},
+			[2]string{"files/conch-cron-dir.service", "conch-cron-dir.service"})
 	}
 	for i := range parts {
 		parts[i][1] = path.Join("conch", parts[i][1])

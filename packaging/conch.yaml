@@ -34,6 +34,11 @@ contents:
     dst: /usr/lib/systemd/system/conch-backup.service
   - src: files/conch-cron.service
     dst: /usr/lib/systemd/system/conch-cron.service
+  - src: files/conch-cron-dir.service
+    dst: /usr/lib/systemd/system/conch-cron-dir.service
+  - dst: /etc/conch-cron.d
+    type: dir
+    file_info: { mode: 0755 }
   - src: ${SHARED}/man1
     expand: true
     dst: /usr/share/man/man1

@@ -23,6 +23,21 @@ func TestCronUnitRunsAsRootInHomeDirectory(t *testing.T) {
 	}
 }
 
+// TestCronUnitsDifferOnlyInTheirCrontab makes the other tests of conch-cron.service cover the unit for the directory.
+func TestCronUnitsDifferOnlyInTheirCrontab(t *testing.T) {
+	shared := func(name string) []string {
+		unit, err := os.ReadFile(filepath.Join("files", name))
+		must(t, err)
+		return slices.DeleteFunc(strings.Split(string(unit), "\n"), func(line string) bool {
+			setting, _, _ := strings.Cut(line, "=")
+			return strings.HasPrefix(line, "#") || slices.Contains([]string{"Description", "EnvironmentFile", "ExecStart"}, setting)
+		})
+	}
+	if got, want := shared("conch-cron-dir.service"), shared("conch-cron.service"); !slices.Equal(got, want) {
+		t.Errorf("conch-cron-dir.service has the settings %q, want those of conch-cron.service, %q", got, want)
+	}
+}
+
 // cronUnitSetting returns the value of a setting in the unit of conch cron, or "".
 func cronUnitSetting(t *testing.T, name string) string {
 	t.Helper()

@@ -66,7 +66,7 @@ func TestNodeUnitPassesSystemdSecurityCheck(t *testing.T) {
 // TestUnitsRestartAlwaysWithoutStartRateLimit checks that the units disable the start rate limit, after which systemd ignores
 // Restart=always.
 func TestUnitsRestartAlwaysWithoutStartRateLimit(t *testing.T) {
-	for _, name := range []string{"conch.service", "conch-backup.service", "conch-cron.service"} {
+	for _, name := range []string{"conch.service", "conch-backup.service", "conch-cron.service", "conch-cron-dir.service"} {
 		text, err := os.ReadFile(filepath.Join("files", name))
 		must(t, err)
 		unit, service, _ := strings.Cut(string(text), "\n[Service]\n") // systemd ignores the setting in [Service]

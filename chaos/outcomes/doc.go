@@ -14,5 +14,7 @@
 // Progress is a unit of work, counted at the resource. Holding a lock is not progress. A signal is a warning of conch status together
 // with its metric, sampled every second. For a rejected credential, the signal is a repeated message from the client.
 //
+// A second test breaks the holder of a named crontab while its lines are due; see crontab_test.go.
+//
 // The package does not test faults of the cluster, or hangs without a guard, which Conch cannot see.
 package outcomes

@@ -69,9 +69,11 @@ if [ -d /run/systemd/system ]; then
 			END
 		fi
 		# A restart of conch-cron waits for the running jobs, so the operator chooses the time.
-		if systemctl is-active --quiet conch-cron.service; then
-			echo "conch-cron still runs the old binary. To restart it once its running jobs have ended: systemctl restart conch-cron"
-		fi
+		for unit in conch-cron conch-cron-dir; do
+			if systemctl is-active --quiet "$unit.service"; then
+				echo "$unit still runs the old binary. To restart it once its running jobs have ended: systemctl restart $unit"
+			fi
+		done
 	fi
 fi
 if [ $upgrade = no ]; then

@@ -6,7 +6,7 @@ set -e
 case "$1" in
 remove | 0)
 	if [ -d /run/systemd/system ]; then
-		systemctl disable --now conch-cron.service conch-backup.service conch.service || true
+		systemctl disable --now conch-cron.service conch-cron-dir.service conch-backup.service conch.service || true
 	fi
 	;;
 esac

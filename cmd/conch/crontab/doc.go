@@ -6,8 +6,7 @@
 //	# conch: backup --attempts 3
 //	30 2 * * 1-5  /srv/backup.sh
 //
-// Names are required because they connect the replicas. A name derived from the command would join two applications that run
-// the same command, and every edit of a command would leave a job behind that is late for ever.
+// The names connect the replicas. A line cannot identify itself across edits, so lines may lack names only in a named crontab.
 //
 // [Parse] reads a line as Debian's cron does. It rejects a line that a shell would run in an unintended way, and marks a job that this
 // machine cannot run as written; see [Unsupported].
@@ -34,6 +33,18 @@
 //
 // The workers report their failures to the replica's health. A denied job is not listed, and the first allowed job gets a warning. The
 // notifier mails MAILTO when a failure first costs a due time. If every job is denied before any was allowed, the scheduler returns.
+//
+// # Named crontabs
+//
+// With --crontab-name, a line runs no more often than under one machine's cron whose crontab is replaced once during a deploy. [NameJobs]
+// derives the missing names, but that guarantee does not depend on them:
+//
+//  1. The replicas queue for the crontab's lock, and only its holder has workers (standby.go). A call records its run only while its
+//     replica is the holder.
+//  2. The holder starts no run before its due time on the cluster's clock. It runs a due time from before its term only if the job's
+//     record shows that the job was installed for it (term.go).
+//  3. After a takeover or an edit, the holder declares the new names, and then deletes the vanished records under their jobs' locks.
+//     Until then, a job that has never run waits (sweeper.go).
 //
 // # Requests
 //

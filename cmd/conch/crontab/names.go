@@ -81,7 +81,7 @@ func (p *parser) addUnlabeledJob(job Job, generatedLabel string) error {
 func NameJobs(jobs []Job) error {
 	switch {
 	case len(jobs) == 0:
-		return errors.New("the crontab has no jobs, as after a failed mount: to retire its last job, stop conch cron, and use conch jobs rm")
+		return errors.New("the crontab has no jobs: add a line or, to retire its last job, stop conch cron and use conch jobs rm")
 	case len(jobs) > MaxJobs:
 		return fmt.Errorf("the crontab has more than %d jobs: split it, and run one conch cron for each part", MaxJobs)
 	}

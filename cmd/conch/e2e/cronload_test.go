@@ -19,7 +19,12 @@ import (
 
 // TestCronRunsAThousandJobs has three replicas, 50 ms away from the cluster, run 1,000 jobs that are due in the same minute. It logs the
 // time of the last start and the peak memory.
-func TestCronRunsAThousandJobs(t *testing.T) {
+func TestCronRunsAThousandJobs(t *testing.T) { runAThousandJobs(t, "") }
+
+// TestNamedCrontabRunsAThousandLines is like TestCronRunsAThousandJobs for lines without names, which all run on the holder.
+func TestNamedCrontabRunsAThousandLines(t *testing.T) { runAThousandJobs(t, "shop/web") }
+
+func runAThousandJobs(t *testing.T, crontabName string) {
 	tier.Require(t, tier.Full, "waits for a due time, and starts 1,000 jobs")
 	testenv.RequireIdle(t, "the jobs must start in time")
 	const jobs = 1000
@@ -29,12 +34,19 @@ func TestCronRunsAThousandJobs(t *testing.T) {
 	due := time.Now().UTC().Add(90 * time.Second).Truncate(time.Minute)
 	var text strings.Builder
 	for i := range jobs {
-		fmt.Fprintf(&text, "# conch: job%d\n%s echo $CONCH_LOCK >>runs\n", i, due.Format("4 15 * * *"))
+		if crontabName == "" {
+			fmt.Fprintf(&text, "# conch: job%d\n", i)
+		}
+		fmt.Fprintf(&text, "%s echo $CONCH_LOCK >>runs # %d\n", due.Format("4 15 * * *"), i)
+	}
+	flags := []string{"--endpoints=" + link.Address(), "--quiet"}
+	if crontabName != "" {
+		flags = append(flags, "--crontab-name="+crontabName)
 	}
 	s.write("crontab", text.String())
 	var replicas []*cronReplica
 	for _, name := range []string{"a", "b", "c"} {
-		replicas = append(replicas, startCron(t, s.dir, name, "--endpoints="+link.Address(), "--quiet"))
+		replicas = append(replicas, startCron(t, s.dir, name, flags...))
 	}
 	sample, peak := time.NewTicker(500*time.Millisecond), 0
 	defer sample.Stop()
@@ -53,9 +65,11 @@ func TestCronRunsAThousandJobs(t *testing.T) {
 	for _, job := range strings.Fields(fileText(s.dir, "runs")) {
 		runs[job]++
 	}
+	if len(runs) != jobs {
+		t.Fatalf("%d jobs ran, want %d", len(runs), jobs)
+	}
 	var lastStart time.Time
-	for i := range jobs {
-		job := fmt.Sprint("job", i)
+	for job := range runs {
 		if runs[job] != 1 {
 			t.Fatalf("%s ran %d times, want once", job, runs[job])
 		}

@@ -19,7 +19,7 @@ func (t *textReport) addRepairSteps(j *Job, s *jobrecord.Summary) {
 	}
 	t.addLine("")
 	if failure := j.latestFailure(); isFailing && failure != nil {
-		t.addFailure(failure, j.Last(), s.Cron != "")
+		t.addFailure(failure, j.Last(), s.Cron != "", j.Coverage.Position)
 	}
 	advice := s.Advise(j.Now, j.Running)
 	if rejection := s.DescribeRejectedCrontab(j.Now); advice.AllowJobs != "" {
@@ -98,7 +98,7 @@ func (t *textReport) addRerunCommand(j *Job, hasExpression bool) {
 }
 
 // addFailure says how and where a run failed, and where its output is. Only a job with an expression can belong to conch cron.
-func (t *textReport) addFailure(f *jobrecord.Failure, last *jobrecord.Run, hasExpression bool) {
+func (t *textReport) addFailure(f *jobrecord.Failure, last *jobrecord.Run, hasExpression bool, position string) {
 	t.addLine("last failure: %s on %s, started at %s", jobrecord.FailureLabel(f.Exit, f.Cause), Escape(f.Host), t.p.FormatTime(f.Started))
 	if f.Stderr != "" {
 		return
@@ -107,8 +107,12 @@ func (t *textReport) addFailure(f *jobrecord.Failure, last *jobrecord.Run, hasEx
 	t.addLine("%s", explanation)
 	if isInLog && hasExpression {
 		since := f.Started.UTC().Format(time.DateTime) + " UTC"
+		unit := "conch-cron"
+		if strings.HasPrefix(position, "/etc/conch-cron.d/") {
+			unit = "conch-cron-dir"
+		}
 		t.addLine("to read the log of the packaged unit:")
-		t.addLine("  %s", shellcmd.Format("journalctl --unit=conch-cron --since=%s", since))
+		t.addLine("  %s", shellcmd.Format("journalctl --unit=%s --since=%s", unit, since))
 	}
 }
 

@@ -29,8 +29,9 @@ func CronCommand() *cobra.Command {
 	o := &cronOptions{}
 	c := &cobra.Command{
 		Use: "cron FILE", Short: "Run a crontab in the foreground, each line once across all replicas",
-		Long: fmt.Sprintf(`FILE is a crontab without a user column, or - for standard input. The comment before each job gives its
-name, and any flags of conch once:
+		Long: fmt.Sprintf(`FILE is a crontab without a user column, or - for standard input. With --crontab-name, one replica at a
+time runs all its lines as jobs under NAME/, and the other replicas stand by. Otherwise the jobs spread
+over the replicas, and each needs a comment with its name. The comment may add flags of conch once:
 
   CRON_TZ=Europe/Berlin
   # conch: backup --attempts 3 --at-most 2h
@@ -50,7 +51,8 @@ Their output passes through.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. A line that sets
-CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherited CONCH_URL.
+CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherited CONCH_URL. With
+--crontab-name, connection variables apply only to the commands.
 
 With MAILTO in FILE, the replica that ran a job mails its output, or its failure, through sendmail. A mail
 has at most %d MiB of output. MAILFROM, CONTENT_TYPE and CONTENT_TRANSFER_ENCODING work as in cron. For
@@ -63,9 +65,10 @@ line. FILE may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
 After SIGTERM or SIGINT, conch cron starts no more runs or retries, waits for the running commands, and
 exits with code 0. A second signal is forwarded to the commands.`,
 			cronmail.MaxOutputBytes>>20, crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
-		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab\n  conch cron /etc/conch.crontab --run backup",
-		Args:    app.ExactArgs("FILE"),
-		RunE:    app.RunWithApp(o.run),
+		Example: "  conch cron --crontab-name shop/web /etc/conch.crontab\n  conch cron --check /etc/conch.crontab\n" +
+			"  conch cron /etc/conch.crontab --run backup",
+		Args: app.ExactArgs("FILE"),
+		RunE: app.RunWithApp(o.run),
 	}
 	f := c.Flags()
 	f.StringVar(&o.name, "crontab-name", "", "run all lines on one replica at a time, as jobs under `NAME`; the lines need no names")
