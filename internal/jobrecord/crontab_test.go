@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +19,8 @@ func TestStandbyCountsOnlyForJobsOfItsCrontab(t *testing.T) {
 	listings := []*Listing{crontabListing("aaaa", "dump", "crontab:1", 7), crontabListing("bbbb", "other", "crontab:1", 0)}
 	own := &Record{notes: notes{IsInCrontab: true}}
 	replicas, c := FindReplicas(WithStandbys(listings, own, "shop/web/dump"), "shop/web/dump", friday)
-	if len(replicas) != 2 || replicas[0].Role != roleHolder || replicas[1].Role != roleStandby {
+	hasRole := func(r Replica, role string) bool { return r.Role == role }
+	if !slices.EqualFunc(replicas, []string{roleHolder, roleStandby}, hasRole) {
 		t.Errorf("the replicas are %+v, want the holder and the standby", replicas)
 	}
 	if want := (Coverage{Disagrees: true, Position: "crontab:1"}); c != want {
@@ -34,7 +36,8 @@ func TestStandbyCountsOnlyForJobsOfItsCrontab(t *testing.T) {
 
 func TestPositionComesFromLatestHolder(t *testing.T) {
 	listings := []*Listing{
-		crontabListing("a", "dump", "standby:1", 0), crontabListing("b", "dump", "latest\x1b:2", 8), crontabListing("c", "dump", "crashed:3", 7),
+		crontabListing("a", "dump", "standby:1", 0), crontabListing("b", "dump", "latest\x1b:2", 8),
+		crontabListing("c", "dump", "crashed:3", 7),
 	}
 	if _, c := FindReplicas(listings, "shop/web/dump", friday); c.Position != "latest?:2" {
 		t.Errorf("the position is %q, want that of the latest holder without its control character", c.Position)

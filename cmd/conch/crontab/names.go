@@ -95,7 +95,8 @@ func NameJobs(jobs []Job) error {
 			continue
 		}
 		if first := taken[job.Name]; first != nil {
-			return fmt.Errorf("%s: the name %q is already used in %s: give each job its own label", job.Position(), job.Name, first.Position())
+			return fmt.Errorf("%s: the name %q is already used in %s: give each job its own label",
+				job.Position(), job.Name, first.Position())
 		}
 		taken[job.Name] = job
 	}

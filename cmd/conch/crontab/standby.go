@@ -218,7 +218,8 @@ func (s *Scheduler) hasCall(matches func(*Job) bool) bool {
 // sharesFlockFile reports whether a job with another name passes one of a job's files to flock.
 func sharesFlockFile(job *Job, jobs []Job) bool {
 	own := job.FlockFiles()
+	isOwn := func(file string) bool { return slices.Contains(own, file) }
 	return own != nil && slices.ContainsFunc(jobs, func(other Job) bool {
-		return other.Name != job.Name && slices.ContainsFunc(other.FlockFiles(), func(file string) bool { return slices.Contains(own, file) })
+		return other.Name != job.Name && slices.ContainsFunc(other.FlockFiles(), isOwn)
 	})
 }

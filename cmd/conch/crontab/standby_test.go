@@ -44,7 +44,8 @@ func (c *fakeCluster) expectRecords(text string) {
 	for _, job := range c.jobsOf(text) {
 		want = append(want, job.Name)
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		c.t.Errorf("the jobs with records are %q, want %q", got, want)
 	}
 }
