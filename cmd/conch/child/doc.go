@@ -43,6 +43,10 @@
 // Spec.Output and the copies in Spec can give CMD pipes for its output, which conch copies to its own. If a process that CMD left
 // behind still has such a pipe when Run returns, a third process (conch __relay) copies the rest, and exits when the pipe ends.
 //
+// # Another user
+//
+// With Spec.User, only CMD gets that user's IDs, environment and directory. conch and the guard stay root, so that they can stop CMD.
+//
 // # Terminals
 //
 // With a controlling terminal, the guard and CMD stay in conch's process group, as if the shell had started CMD directly. Keys

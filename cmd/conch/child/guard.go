@@ -284,6 +284,9 @@ func startCommand(s *startConfig, args []string) (pid int, err error) {
 		Files: []uintptr{0, 1, 2},
 		Sys:   commandAttributes(s.SharedGroup),
 	}
+	if s.As != nil {
+		s.As.apply(attr)
+	}
 	pid, err = syscall.ForkExec(path, args, attr)
 	if err == syscall.ENOEXEC && !isBinaryFile(path) { // Run a script without a #! line with /bin/sh, as shells do.
 		script := append([]string{"/bin/sh", path}, args[1:]...)

@@ -22,8 +22,8 @@ func openInput(text string) (*os.File, error) {
 }
 
 // RunWithInput runs a program that reads input, and returns an error unless the program exits with 0. The program writes to the standard
-// error of conch. Its background processes keep running, unless ctx ends first, which kills its whole process group.
-func RunWithInput(ctx context.Context, path string, args, env []string, input string) error {
+// error of conch. Its background processes keep running, unless ctx ends first, which kills its whole process group. user may be nil.
+func RunWithInput(ctx context.Context, user *User, path string, args, env []string, input string) error {
 	stdin, err := openInput(input)
 	if err != nil {
 		return err
@@ -31,6 +31,13 @@ func RunWithInput(ctx context.Context, path string, args, env []string, input st
 	defer stdin.Close()
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = env, stdin, os.Stderr, os.Stderr, ownProcessGroup()
+	if user.IsOther() {
+		finish, err := switchUser(cmd, user, stdin)
+		if err != nil {
+			return err
+		}
+		defer finish()
+	}
 	err = cmd.Run()
 	if err != nil && ctx.Err() != nil && cmd.Process != nil {
 		killProcessGroup(cmd.Process.Pid)

@@ -30,7 +30,7 @@ func openOutput(s *Spec) (*commandOutput, error) {
 	o := &commandOutput{stdout: os.Stdout, stderr: os.Stderr}
 	options, stdoutCopy, stderrCopy := s.Output, joinWriters(s.StdoutCopy, s.OutputCopy), joinWriters(s.StderrCopy, s.OutputCopy)
 	var err error
-	if stdoutCopy != nil || options.needsPipe(os.Stdout, "/dev/stdout") {
+	if stdoutCopy != nil || s.User.IsOther() || options.needsPipe(os.Stdout, "/dev/stdout") {
 		o.stdout, err = o.startCopier(os.Stdout, options.Prefix, stdoutCopy)
 		if err != nil {
 			return nil, err
@@ -40,7 +40,7 @@ func openOutput(s *Spec) (*commandOutput, error) {
 			return o, nil
 		}
 	}
-	if stderrCopy != nil || options.needsPipe(os.Stderr, "/dev/stderr") {
+	if stderrCopy != nil || s.User.IsOther() || options.needsPipe(os.Stderr, "/dev/stderr") {
 		o.stderr, err = o.startCopier(os.Stderr, options.Prefix, stderrCopy)
 		if err != nil {
 			o.finish()

@@ -32,6 +32,8 @@ type startConfig struct {
 	Leftovers   Leftovers
 	SharedGroup bool // the guard and CMD stay in conch's process group
 	Probe       bool // the guard starts a signalProbe
+	// As is nil unless CMD runs as another user. CMD then does not get the guard's environment.
+	As *userConfig `json:",omitempty"`
 }
 
 // guardMessage is a message from the guard to conch. Exactly one field is set.

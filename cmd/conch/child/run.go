@@ -69,7 +69,7 @@ func Run(s Spec) (Result, error) {
 	if err := adoptOrphans(); err != nil {
 		return Result{}, err
 	}
-	r := &runner{spec: s, tty: hasTerminal()}
+	r := &runner{spec: s, tty: hasTerminal() && !s.User.IsOther()}
 	r.sharedGroup = r.tty && !Portable
 	output, err := openOutput(&s)
 	if err != nil {
@@ -77,12 +77,17 @@ func Run(s Spec) (Result, error) {
 	}
 	defer output.finish()
 	stdin := os.Stdin
-	if s.Input != "" {
+	if s.Input != "" || s.User.IsOther() {
 		stdin, err = openInput(s.Input)
 		if err != nil {
 			return Result{}, err
 		}
 		defer stdin.Close()
+	}
+	if s.User.IsOther() {
+		if err := s.User.isolate(stdin, output.stdout, output.stderr); err != nil {
+			return Result{}, err
+		}
 	}
 	socket, err := r.startGuard(stdin, output.stdout, output.stderr)
 	if err == errAlreadyLost {
@@ -96,7 +101,7 @@ func Run(s Spec) (Result, error) {
 	r.orders.send(order{
 		Start: &startConfig{
 			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
-			SharedGroup: r.sharedGroup, Probe: r.probe,
+			SharedGroup: r.sharedGroup, Probe: r.probe, As: newUserConfig(&s),
 		},
 		Deadline: r.pollDeadline(),
 	})
@@ -144,6 +149,10 @@ func (r *runner) startGuard(stdin, stdout, stderr *os.File) (socket *os.File, er
 	}
 	defer unix.Close(pair[1])
 	socket = os.NewFile(uintptr(pair[0]), "socket")
+	env, dir := r.spec.Env, r.spec.Dir
+	if r.spec.User.IsOther() { // See userConfig.
+		env, dir = []string{}, "/"
+	}
 	// Unlike the original, the duplicate is inherited across exec.
 	guardFD, err := unix.FcntlInt(uintptr(pair[1]), unix.F_DUPFD, minSocketFD)
 	if err == nil {
@@ -151,8 +160,8 @@ func (r *runner) startGuard(stdin, stdout, stderr *os.File) (socket *os.File, er
 		r.guard, err = os.StartProcess(path,
 			append([]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"}, r.spec.Args...),
 			&os.ProcAttr{
-				Env:   r.spec.Env,
-				Dir:   r.spec.Dir,
+				Env:   env,
+				Dir:   dir,
 				Files: []*os.File{stdin, stdout, stderr},
 				Sys:   &syscall.SysProcAttr{Setpgid: !r.sharedGroup},
 			})
@@ -210,6 +219,9 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 			case n.Started != 0:
 				signals, hints = r.spec.Signals, r.spec.Hints
 				r.cmdPID, r.tree = n.Started, newProcessTree(n.Started, r.guard.Pid)
+			case n.Failed != 0 && r.spec.User.IsOther(): // The user may be unable to enter the directory.
+				cause := &StartError{Path: r.spec.Path, Err: syscall.Errno(n.Failed)}
+				return fmt.Errorf("as user %s in %s: %w", r.spec.User.Name, quoteForMessage(r.spec.Dir), cause)
 			case n.Failed != 0:
 				return &StartError{Path: r.spec.Path, Err: syscall.Errno(n.Failed)}
 			case n.Stopped != 0:

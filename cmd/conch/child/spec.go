@@ -21,6 +21,8 @@ type Spec struct {
 	Dir string
 	// Input is the standard input of CMD. If it is empty, CMD inherits the standard input of conch.
 	Input string
+	// User is the user of CMD, or nil for the user of conch. If that is another user, an empty Input is an empty pipe.
+	User *User
 
 	// StdoutCopy and StderrCopy, if set, each receive a copy of a stream of CMD until Run returns. That stream is then a pipe, never a
 	// terminal. StdoutCopy requires StderrCopy.

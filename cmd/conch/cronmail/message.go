@@ -52,6 +52,8 @@ type Message struct {
 	Date         time.Time
 	Output       string // the result of [Output.String]
 	Failure      string // a sentence that says how the run has failed; empty after a success
+
+	Account *Account `json:"-"` // nil unless another user runs sendmail
 }
 
 // IsEmpty reports whether the run has succeeded without output, and so needs no mail.

@@ -17,6 +17,12 @@ import (
 // SendTimeout is how long sendmail may take to accept a mail.
 const SendTimeout = time.Minute
 
+// Account is a user who runs sendmail, with the whole environment of that process.
+type Account struct {
+	User *child.User
+	Env  []string
+}
+
 // FindSendmail returns the path of sendmail. It searches the directories of a value of PATH, and then the usual places.
 func FindSendmail(searchPath string) (string, error) {
 	for _, dir := range append(filepath.SplitList(searchPath), "/usr/sbin", "/usr/lib") {
@@ -28,17 +34,25 @@ func FindSendmail(searchPath string) (string, error) {
 }
 
 // Send passes a message to sendmail, and kills sendmail when ctx ends or after SendTimeout. sendmail gets the environment of this process
-// without the settings of conch.
+// or of the message's Account, without the settings of conch.
 func Send(ctx context.Context, m *Message) error {
-	path, err := FindSendmail(os.Getenv("PATH"))
+	account := m.Account
+	if account == nil {
+		account = &Account{Env: os.Environ()}
+	}
+	var searchPath string
+	if i := slices.IndexFunc(account.Env, func(entry string) bool { return strings.HasPrefix(entry, "PATH=") }); i >= 0 {
+		searchPath = strings.TrimPrefix(account.Env[i], "PATH=")
+	}
+	path, err := FindSendmail(searchPath)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, SendTimeout, fmt.Errorf("killed after %.0fs", SendTimeout.Seconds()))
 	defer cancel()
-	env := slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "CONCH_") })
+	env := slices.DeleteFunc(slices.Clone(account.Env), func(entry string) bool { return strings.HasPrefix(entry, "CONCH_") })
 	args := append([]string{"-i"}, m.To...) // With -i, a line with only a dot does not end the mail.
-	if err := child.RunWithInput(ctx, path, args, env, m.format()); err != nil {
+	if err := child.RunWithInput(ctx, account.User, path, args, env, m.format()); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil

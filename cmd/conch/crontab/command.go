@@ -57,6 +57,12 @@ func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	if _, err := once.ParseCron(job.Expression, nil); err != nil {
 		return fmt.Errorf("invalid schedule %.80q: %w", job.Expression, err)
 	}
+	if p.source.HasUserColumn {
+		job.User, command = cutWord(command)
+		if !userColumn.MatchString(job.User) || command == "" {
+			return errors.New(`in a directory, as in /etc/cron.d, a user must precede the command: write "SCHEDULE USER COMMAND"`)
+		}
+	}
 	if command == "" || command[0] == '#' {
 		return errors.New("the command is missing: write it after the schedule, on the same line")
 	}
@@ -110,8 +116,8 @@ func (p *parser) checkProgram(job *Job) error {
 	switch {
 	case extraField.MatchString(first) && !p.machine.IsProgram(job, first):
 		return fmt.Errorf("the command starts with %.80q, which looks like a sixth field: remove the seconds or the year", first)
-	case rest != "" && p.machine.IsUser(first) && !p.machine.IsProgram(job, first):
-		return fmt.Errorf("%q is a user and not a program: remove the user column, because all jobs run as the user of conch cron", first)
+	case job.User == "" && rest != "" && p.machine.IsUser(first) && !p.machine.IsProgram(job, first):
+		return fmt.Errorf("%q is a user and not a program: %s", first, userColumnRemedy)
 	case wrapsItself(job.Name, strings.Fields(job.Command)):
 		return fmt.Errorf(`the job already holds its own lock: remove "conch … --", and put any flags after "# conch: %s"`, job.Name)
 	case !p.machine.IsProgram(job, job.Shell()):

@@ -51,7 +51,7 @@ func (a *loadedJob) advance(job *Job, lastTick, now time.Time) (isOverdue bool) 
 
 // hasSameLine reports whether two versions of a job lead to the same call.
 func (j *Job) hasSameLine(other *Job) bool {
-	return j.Expression == other.Expression && j.Command == other.Command && j.Input == other.Input &&
+	return j.Expression == other.Expression && j.Command == other.Command && j.Input == other.Input && j.User == other.User &&
 		slices.Equal(j.Flags, other.Flags) && slices.Equal(j.Variables, other.Variables)
 }
 

@@ -11,6 +11,8 @@
 // [Parse] reads a line as Debian's cron does. It rejects a line that a shell would run in an unintended way, and marks a job that this
 // machine cannot run as written; see [Unsupported].
 //
+// A directory has the format of /etc/cron.d, with a user column in each line; see [ListDirectory].
+//
 // # Scheduling
 //
 // The [Scheduler] decides only when to try, and guarantees nothing across replicas. Each call is a conch once process, whose lock and

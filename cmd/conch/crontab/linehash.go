@@ -19,7 +19,11 @@ const (
 
 // lineText returns what the replicas of a job must agree on. It leaves out the variables, which often differ between machines.
 func lineText(job *Job) string {
-	return fmt.Sprintf("%q %q %q %q %q", job.Expression, job.Schedule.Zone, job.Flags, job.Command, job.Input)
+	text := fmt.Sprintf("%q %q %q %q %q", job.Expression, job.Schedule.Zone, job.Flags, job.Command, job.Input)
+	if job.User != "" {
+		text += " " + job.User
+	}
+	return text
 }
 
 // crontabText is like lineText for all jobs of a named crontab. It does not depend on the order of the lines.

@@ -103,6 +103,8 @@ type Machine interface {
 	// CheckSendmail returns an error if the job's output cannot be mailed.
 	CheckSendmail(j *Job) error
 	IsUser(name string) bool
+	// CheckUser returns an error of [child.LookupUser] unless a command can run as a user.
+	CheckUser(name string) error
 	// IsDirectory reports whether a command can start in a directory.
 	IsDirectory(path string) bool
 	// IsProgram reports whether the job can start a program of that name.
@@ -157,6 +159,8 @@ type Source struct {
 	Crontab string // the value of --crontab-name, or "" if each line must have a name
 	Path    string
 	Text    string
+	// HasUserColumn is set for the files of a directory. As in cron, no line can show that.
+	HasUserColumn bool
 }
 
 // Parse is ParseSource for a file in which each line must have a name.

@@ -35,6 +35,13 @@ func (testMachine) IsUser(name string) bool {
 	return slices.Contains([]string{"root", "backup", "sync"}, name)
 }
 
+func (m testMachine) CheckUser(name string) error {
+	if !m.IsUser(name) {
+		return errors.New("the user does not exist")
+	}
+	return nil
+}
+
 func (testMachine) IsProgram(_ *Job, name string) bool {
 	return slices.Contains([]string{"/bin/sh", "/bin/bash", "sync"}, name)
 }
@@ -201,7 +208,7 @@ func TestParseReportsErrorsAndWarnings(t *testing.T) {
 		{name + "0 3 * * * deploy sync; sync", `warning 3: "deploy" is not a command`},
 		{name + "0 3 * * * deploy --all", ""},
 		{name + "0 3 * * * deploy >/dev/null", ""},
-		{name + "0 3 * * * sync /srv", ""},
+		{name + "0 3 * * * sync -f /srv", ""},
 		{name + "0 3 * * * cd /srv", ""},
 		{name + "0 3 * * * exec sync", ""},
 		{name + "0 3 * * * if sync; then sync; fi", ""},

@@ -1,8 +1,11 @@
 package crontab
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cronmail"
 )
 
@@ -17,7 +20,7 @@ type Unsupported struct {
 	IsAboutMail bool
 }
 
-// Directory returns the directory in which the command starts, or "" for the directory of conch cron.
+// Directory returns the directory in which the command starts, or "" for the directory of conch cron, or the home of the job's User.
 func (j *Job) Directory() string {
 	home, _ := j.Variable("HOME")
 	return home
@@ -25,6 +28,15 @@ func (j *Job) Directory() string {
 
 // findUnsupported adds the variables that this machine cannot follow to a job's Unsupported, and lists them all in the file.
 func (p *parser) findUnsupported(job *Job) {
+	if job.User != "" {
+		if err := p.machine.CheckUser(job.User); err != nil {
+			remedy := fmt.Sprintf("add %.80q to /etc/passwd, or correct the user column", job.User)
+			if errors.Is(err, child.ErrNotRoot) {
+				remedy = "run conch cron as root"
+			}
+			job.Unsupported = append(job.Unsupported, Unsupported{Line: job.Line, Cause: err.Error(), Remedy: remedy})
+		}
+	}
 	if dir := job.Directory(); dir != "" && !p.machine.IsDirectory(dir) {
 		job.Unsupported = append(job.Unsupported, Unsupported{
 			Line: p.variableLines["HOME"], Cause: "HOME is not an accessible directory", Remedy: "create it, because the job starts there",

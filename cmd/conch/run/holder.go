@@ -42,6 +42,9 @@ type holder struct {
 // session.
 func (s *holder) run(extraEnv ...string) error {
 	a, t := s.program, s.request
+	if t.UserError != nil {
+		return exitWith(exitNotStarted, t.UserError)
+	}
 	if t.Dir != "" {
 		if err := CheckDirectory(t.Dir); err != nil {
 			return exitWith(exitNotStarted, err)
@@ -67,6 +70,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Args:  t.Cmd,
 		Dir:   t.Dir,
 		Input: t.Input,
+		User:  t.User,
 		Env: a.Environment(Variables(),
 			slices.Concat(extraEnv, fenceEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
 		KillAfter:       t.KillAfter,

@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ func (l *jobLock) startMail(err error) {
 		return
 	}
 	m, name := *l.job.Mail, report.Escape(l.job.Name)
-	m.Job, m.User, m.Host = l.job.Name, l.request.Labels["user"], l.request.Labels["host"]
+	m.Job, m.User, m.Host = l.job.Name, cmp.Or(m.User, l.request.Labels["user"]), l.request.Labels["host"]
 	m.Date, m.Output = time.Now(), l.mailer.output.String()
 	var status *Status
 	switch {

@@ -36,7 +36,10 @@ type Request struct {
 	LockDelay       LockDelayFlag
 	Leftovers       child.Leftovers
 	Output          child.Output
-	Dir, Input      string // see child.Spec
+	Dir, Input      string      // see child.Spec
+	User            *child.User // see child.Spec
+	// UserError says why the command cannot run as the user of its line. The run then fails, and never uses the user of conch.
+	UserError error
 
 	Fence      bool             // advance the fence in PostgreSQL before the command starts
 	Contention ContentionSignal // sent to the command when others wait for the lock

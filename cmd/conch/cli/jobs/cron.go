@@ -30,8 +30,9 @@ func CronCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "cron FILE", Short: "Run a crontab in the foreground, each line once across all replicas",
 		Long: fmt.Sprintf(`FILE is a crontab without a user column, or - for standard input. With --crontab-name, one replica at a
-time runs all its lines as jobs under NAME/, and the other replicas stand by. Otherwise the jobs spread
-over the replicas, and each needs a comment with its name. The comment may add flags of conch once:
+time runs all its lines as jobs under NAME/, and FILE may be a directory in the format of /etc/cron.d.
+Otherwise the jobs spread over the replicas, and each needs a comment with its name. The comment may
+add flags of conch once:
 
   CRON_TZ=Europe/Berlin
   # conch: backup --attempts 3 --at-most 2h
@@ -87,7 +88,7 @@ func (o *cronOptions) run(ctx context.Context, a *app.App, args []string) error 
 	runsOneJob := app.IsFlagSet(a.Cmd, "run")
 	switch {
 	case o.notice != "":
-		return sendNotice(ctx, o.notice)
+		return sendNotice(ctx, a, o.notice)
 	case runsOneJob && o.check:
 		return app.UsageErrorf("--check and --run cannot be used together")
 	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:

@@ -87,12 +87,16 @@ func TestCronPassesFlagsAndVariablesToJobEnvironment(t *testing.T) {
 	}
 }
 
+func versionOf(text string) crontabVersion {
+	return crontabVersion{sources: []crontabSource{{Source: crontab.Source{Text: text}}}}
+}
+
 // resolveJobs returns the jobs of a crontab, for a conch cron with the given environment.
 func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job {
 	t.Helper()
 	a, _ := newCronApp(t, env)
 	file := &crontabFile{app: a}
-	if problems := file.use("CRON_TZ=UTC\n" + text); problems != nil {
+	if problems := file.use(versionOf("CRON_TZ=UTC\n" + text)); problems != nil {
 		t.Fatalf("the crontab has the problems %q, want none", problems)
 	}
 	return file.jobs
@@ -101,7 +105,7 @@ func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job
 func TestCronErrorHidesDatabasePasswordGivenToFenceFlag(t *testing.T) {
 	a, _ := newCronApp(t, nil)
 	file := &crontabFile{app: a}
-	got := strings.Join(file.use("# conch: a --fence postgres://user:SECRET@host/db\n@daily true"), "\n")
+	got := strings.Join(file.use(versionOf("# conch: a --fence postgres://user:SECRET@host/db\n@daily true")), "\n")
 	if !strings.Contains(got, "CONCH_FENCE_URL") || strings.Contains(got, "SECRET") {
 		t.Errorf("the crontab's errors are %q, want CONCH_FENCE_URL in them and not the password SECRET", got)
 	}
@@ -148,7 +152,7 @@ func TestCronJobCellComesFromJobFlagThenCrontabThenCronFlag(t *testing.T) {
 	a, _ := newCronApp(t, map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
 	a.Global.Cell = "flag"
 	file := &crontabFile{app: a}
-	file.use("# conch: a\n@daily true\nCONCH_CELL=file\n# conch: b\n@daily true\n# conch: c --cell default\n@daily true")
+	file.use(versionOf("# conch: a\n@daily true\nCONCH_CELL=file\n# conch: b\n@daily true\n# conch: c --cell default\n@daily true"))
 	var got []string
 	for _, job := range file.jobs {
 		got = append(got, job.Cell)
@@ -180,6 +184,27 @@ func TestCronLogsOnceWhichClusterItUses(t *testing.T) {
 		}
 		if strings.Count(errs.String(), c.want) != 1 {
 			t.Errorf("with the crontab %q and the flags %q, the log is %q, want %q in it exactly once", c.text, c.flags, errs, c.want)
+		}
+	}
+}
+
+func TestSharedFlockFileFailsOnlyTheCheckOfUnnamedCrontab(t *testing.T) {
+	const text = "# conch: dump\n@daily flock /run/db dump\n# conch: import\n@daily flock /run/db import\n"
+	const message = `line 2 also passes "/run/db" to flock`
+	for _, test := range []struct {
+		file         crontabFile
+		fails, warns bool
+	}{
+		{crontabFile{isCheck: true}, true, false},
+		{crontabFile{}, false, true},
+		{crontabFile{isCheck: true, name: "shop"}, false, false},
+	} {
+		a, errs := newCronApp(t, map[string]string{"TZ": "UTC"})
+		a.In, test.file.app, test.file.path = strings.NewReader(text), a, "-"
+		err := test.file.loadFirst()
+		if (err != nil) != test.fails || strings.Contains(errs.String(), message) != (test.fails || test.warns) {
+			t.Errorf("with the name %q and isCheck %t, the error is %v and the log is %q, want a failure: %t, a warning: %t",
+				test.file.name, test.file.isCheck, err, errs, test.fails, test.warns)
 		}
 	}
 }

@@ -52,14 +52,15 @@ func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
 // applyCrontab completes the options of a call that conch cron has started.
 func (r *onceOptions) applyCrontab(a *app.App) {
 	r.Output = cronOutput(a.Cmd, r.Name)
-	if r.WatchFile != "" && !filepath.IsAbs(r.WatchFile) { // The command writes the file from its own directory.
-		r.WatchFile = filepath.Join(r.Dir, r.WatchFile)
-	}
 	if recipients, _ := cronmail.ParseRecipients(r.mailTo); len(recipients) > 0 { // conch cron has reported an invalid MAILTO.
 		r.Mail = &cronmail.Message{To: recipients, Command: r.Cmd[len(r.Cmd)-1]}
 		r.Mail.From, _ = a.Getenv("MAILFROM")
 		r.Mail.ContentType, _ = a.Getenv("CONTENT_TYPE")
 		r.Mail.TransferEncoding, _ = a.Getenv("CONTENT_TRANSFER_ENCODING")
+	}
+	r.applyUser(a)
+	if r.WatchFile != "" && !filepath.IsAbs(r.WatchFile) { // The command writes the file from its own directory.
+		r.WatchFile = filepath.Join(r.Dir, r.WatchFile)
 	}
 }
 

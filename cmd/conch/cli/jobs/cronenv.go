@@ -21,7 +21,7 @@ func jobEnvironment(a *app.App, job *crontab.Job) []string {
 func processEnvironment(a *app.App, job *crontab.Job) []string {
 	withDefaults := *job
 	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell(), app.CronInputVariable+"="+job.Input)
-	if self, err := user.Current(); err == nil {
+	if self, err := user.Current(); err == nil && job.User == "" {
 		withDefaults.Variables = append(withDefaults.Variables, "LOGNAME="+self.Username)
 	}
 	return jobEnvironment(a, &withDefaults)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -22,7 +21,7 @@ import (
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// crontabFile is the file of conch cron, and the jobs of its last valid version. It implements crontab.Machine.
+// crontabFile is the file or directory of conch cron, and the jobs of its last valid version. It implements crontab.Machine.
 type crontabFile struct {
 	app.KnownVariables
 	app     *app.App
@@ -30,22 +29,22 @@ type crontabFile struct {
 	name    string // the value of --crontab-name, or ""
 	isCheck bool   // the command is conch cron --check, which also prints notes, and fails for settings that are unsupported
 
-	isRegular bool   // the file can be read again, unlike a pipe
-	isPublic  bool   // all users may read the file
-	text      string // the last valid version
-	jobs      []crontab.Job
-	// unsupported has the settings of jobs that this machine cannot follow. They are checked again at each reload.
-	unsupported []crontab.Unsupported
+	isRegular   bool           // the file can be read again, unlike a pipe
+	isDirectory bool           // the crontab is a directory, whose lines have a user column
+	version     crontabVersion // the last valid version
+	jobs        []crontab.Job
+	// unsupported has the messages about settings that this machine cannot follow. They are checked again at each reload.
+	unsupported []string
 	logged      []string // the errors that the last reload found, so that they are logged only once
 }
 
 // loadFirst reads the file for the first time, and reports its errors as a usage error.
 func (f *crontabFile) loadFirst() error {
 	var problems []string
-	if text, err := f.read(); err != nil {
+	if version, err := f.read(); err != nil {
 		problems = []string{err.Error()}
 	} else {
-		problems = f.use(text)
+		problems = f.use(version)
 	}
 	if len(problems) == 0 {
 		return nil
@@ -65,11 +64,11 @@ func (f *crontabFile) reload() (jobs []crontab.Job, isRejected bool) {
 		return f.jobs, false
 	}
 	var problems []string
-	switch text, err := f.read(); {
+	switch version, err := f.read(); {
 	case err != nil:
 		problems = []string{err.Error()}
-	case text != f.text || f.logged != nil || f.hasUnsupportedChanged():
-		problems = f.use(text)
+	case !version.equals(f.version) || f.logged != nil || f.hasUnsupportedChanged():
+		problems = f.use(version)
 		if problems == nil {
 			f.app.Notify("reloaded %s: scheduling %s", f.path, report.Count(len(f.jobs), "job"))
 		}
@@ -86,88 +85,93 @@ func (f *crontabFile) reload() (jobs []crontab.Job, isRejected bool) {
 
 // hasUnsupportedChanged reports whether the machine has changed for a file with unsupported settings, as when sendmail is installed.
 func (f *crontabFile) hasUnsupportedChanged() bool {
-	return f.unsupported != nil && !slices.Equal(f.parse(f.text).Unsupported, f.unsupported)
+	return f.unsupported != nil && !slices.Equal(f.parse(f.version).unsupported, f.unsupported)
 }
 
-func (f *crontabFile) parse(text string) crontab.File {
-	return crontab.ParseSource(crontab.Source{Crontab: f.name, Path: f.path, Text: text}, f)
+// parsedCrontab has the jobs of all files, and the messages about them.
+type parsedCrontab struct {
+	jobs                                 []crontab.Job
+	errors, warnings, notes, unsupported []string
+	// risks fail conch cron --check, but are only warnings for a running scheduler, whose jobs they must not stop.
+	risks []crontabRisk
 }
 
-func (f *crontabFile) read() (string, error) {
-	source := f.app.In
-	if f.path != "-" {
-		file, err := os.Open(f.path)
-		if err != nil {
-			return "", f.readError(err)
+type crontabRisk struct{ position, text string }
+
+func (f *crontabFile) parse(v crontabVersion) (p parsedCrontab) {
+	for _, source := range v.sources {
+		position := func(line int) string { return fmt.Sprintf("%s:%d", source.Path, line) }
+		file := crontab.ParseSource(source.Source, f)
+		p.jobs = append(p.jobs, file.Jobs...)
+		for _, e := range file.Errors {
+			p.errors = append(p.errors, position(e.Line)+": "+secretfile.RedactTokens(e.Text))
 		}
-		defer file.Close()
-		info, err := file.Stat()
-		source, f.isRegular = file, f.isRegular || (err == nil && info.Mode().IsRegular())
-		f.isPublic = err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o004 != 0
+		for _, w := range file.Warnings {
+			p.warnings = append(p.warnings, position(w.Line)+": warning: "+w.Text)
+		}
+		for _, n := range file.Notes {
+			p.notes = append(p.notes, position(n.Line)+": note: "+n.Text)
+		}
+		for _, u := range file.Unsupported {
+			p.unsupported = append(p.unsupported, position(u.Line)+": error: "+u.Cause+": "+u.Remedy)
+		}
+		if f.name == "" {
+			for _, shared := range crontab.FindSharedFlockFiles(file.Jobs) {
+				p.risks = append(p.risks, crontabRisk{position(shared.Line), shared.Text})
+			}
+		}
+		if source.isPublic && secretfile.RedactTokens(source.Text) != source.Text {
+			exposure := "the file contains an access token, and all users can read it: run " + shellcmd.Format("chmod o-r %s", source.Path)
+			p.risks = append(p.risks, crontabRisk{source.Path, exposure})
+		}
 	}
-	text, err := crontab.Read(source)
-	if err != nil {
-		return "", f.readError(err)
-	}
-	return text, nil
+	return p
 }
 
-func (f *crontabFile) readError(err error) error {
-	var withPath *fs.PathError
-	if errors.As(err, &withPath) {
-		err = withPath.Err
-	}
-	return fmt.Errorf("cannot read the crontab %s: %w", f.path, err)
-}
-
-// use replaces the jobs by those of a text, and logs its warnings. If the text is invalid, use only returns the errors.
-func (f *crontabFile) use(text string) (problems []string) {
-	parsed := f.parse(text)
-	for _, e := range parsed.Errors {
-		problems = append(problems, fmt.Sprintf("%s:%d: %s", f.path, e.Line, secretfile.RedactTokens(e.Text)))
-	}
-	if parsed.Errors == nil && f.name != "" {
-		if err := crontab.NameJobs(parsed.Jobs); err != nil {
+// use replaces the jobs by those of a version, and logs its warnings. If the version is invalid, use only returns the errors.
+func (f *crontabFile) use(v crontabVersion) (problems []string) {
+	parsed := f.parse(v)
+	problems = parsed.errors
+	if parsed.errors == nil && f.name != "" {
+		if err := crontab.NameJobs(parsed.jobs); err != nil {
 			problems = append(problems, err.Error())
 		}
 	}
-	if parsed.Errors == nil {
-		for _, w := range parsed.Warnings {
-			f.app.NotifyAlways("%s:%d: warning: %s", f.path, w.Line, w.Text)
+	warn := func(messages ...string) {
+		for _, message := range messages {
+			f.app.NotifyAlways("%s", message)
 		}
+	}
+	if f.logged == nil { // While the crontab is invalid, each reload comes here.
+		for _, text := range v.skipped {
+			warn("warning: " + text)
+		}
+	}
+	if parsed.errors == nil {
+		warn(parsed.warnings...)
 	}
 	if f.isCheck {
-		for _, u := range parsed.Unsupported {
-			problems = append(problems, f.describe(u))
-		}
-		for _, n := range parsed.Notes {
-			f.app.Notify("%s:%d: note: %s", f.path, n.Line, n.Text)
+		problems = append(problems, parsed.unsupported...)
+		for _, note := range parsed.notes {
+			f.app.Notify("%s", note)
 		}
 	}
-	// An exposed token must not stop the jobs of a running scheduler.
-	if f.isPublic && secretfile.RedactTokens(text) != text {
-		exposure := "the file contains an access token, and all users can read it: run " + shellcmd.Format("chmod o-r %s", f.path)
+	for _, risk := range parsed.risks {
 		if f.isCheck {
-			problems = append(problems, f.path+": "+exposure)
+			problems = append(problems, risk.position+": "+risk.text)
 		} else {
-			f.app.NotifyAlways("%s: warning: %s", f.path, exposure)
+			warn(risk.position + ": warning: " + risk.text)
 		}
 	}
 	if problems != nil {
 		return problems
 	}
-	for _, u := range parsed.Unsupported {
-		f.app.NotifyAlways("%s", f.describe(u))
+	warn(parsed.unsupported...)
+	if len(parsed.jobs) == 0 {
+		warn(f.path + ": warning: the file has no jobs")
 	}
-	if len(parsed.Jobs) == 0 {
-		f.app.NotifyAlways("%s: warning: the file has no jobs", f.path)
-	}
-	f.text, f.jobs, f.unsupported = text, parsed.Jobs, parsed.Unsupported
+	f.version, f.jobs, f.unsupported = v, parsed.jobs, parsed.unsupported
 	return nil
-}
-
-func (f *crontabFile) describe(u crontab.Unsupported) string {
-	return fmt.Sprintf("%s:%d: error: %s: %s", f.path, u.Line, u.Cause, u.Remedy)
 }
 
 // Resolve implements crontab.Machine. It checks the job's flags with the code of conch once, in the job's environment.
@@ -185,7 +189,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 		return fmt.Errorf("only flags may follow the name, got %s: start a remark with #", app.Quote(strings.Join(job.Flags, " ")))
 	}
 	reserved := []string{"cron", "every", "at", "help", cronCallFlag, cronRunFlag, cronRequestFlag, cronPrefixOutputFlag}
-	reserved = append(reserved, cronDirFlag, cronInputFlag, cronMailFlag, cronCrontabFlag, cronHolderFlag, cronVariablesFlag)
+	reserved = append(reserved, cronDirFlag, cronInputFlag, cronMailFlag, cronCrontabFlag, cronHolderFlag, cronVariablesFlag, cronUserFlag)
 	for _, name := range reserved {
 		if call.Cmd.Flags().Changed(name) {
 			return fmt.Errorf("remove --%s: the job's own line gives its schedule and command", name)
@@ -209,7 +213,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 		})
 	}
 	options.describeJob(call, job)
-	return err
+	return cmp.Or(err, options.checkUserLine(job))
 }
 
 // getenv returns a function that looks up a variable of the file or, failing that, of this process.
@@ -233,8 +237,7 @@ func (f *crontabFile) IsDirectory(path string) bool { return run.CheckDirectory(
 
 // CheckSendmail implements crontab.Machine.
 func (f *crontabFile) CheckSendmail(job *crontab.Job) error {
-	path, _ := f.getenv(job)("PATH")
-	_, err := cronmail.FindSendmail(path)
+	_, err := cronmail.FindSendmail(f.sendmailPath(job))
 	return err
 }
 

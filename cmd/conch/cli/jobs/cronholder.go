@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,7 +21,7 @@ import (
 const (
 	cronCrontabFlag   = "cron-crontab"   // the value of --crontab-name
 	cronHolderFlag    = "cron-holder"    // the fencing token of the crontab's lock, or 0 for conch cron --run
-	cronVariablesFlag = "cron-variables" // the NAME=VALUE entries that only the command gets, as JSON in the flag's variable
+	cronVariablesFlag = "cron-variables" // the NAME=VALUE entries for the command, as lines in the flag's variable
 )
 
 // connectionFlags are the flags that choose the cluster and the identity.
@@ -44,9 +43,13 @@ func (r *onceOptions) addCronHolderFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&r.Crontab, cronCrontabFlag, "", "set by conch cron")
 	f.Uint64Var(&r.HolderToken, cronHolderFlag, 0, "set by conch cron")
-	f.Func(cronVariablesFlag, "set by conch cron", func(value string) error { return json.Unmarshal([]byte(value), &r.commandVariables) })
+	f.Func(cronVariablesFlag, "set by conch cron", func(value string) error {
+		r.commandVariables = strings.Split(value, "\n")
+		return nil
+	})
+	f.StringVar(&r.userName, cronUserFlag, "", "set by conch cron")
 	app.SetEnvVarName(f, cronVariablesFlag, app.CronVariablesVariable)
-	for _, name := range []string{cronCrontabFlag, cronHolderFlag, cronVariablesFlag} {
+	for _, name := range []string{cronCrontabFlag, cronHolderFlag, cronVariablesFlag, cronUserFlag} {
 		f.Lookup(name).Hidden = true
 	}
 }
@@ -56,25 +59,30 @@ func cronHolderArgs(job *crontab.Job) []string {
 	if job.Crontab == "" {
 		return nil
 	}
-	return []string{"--" + cronCrontabFlag + "=" + job.Crontab, fmt.Sprintf("--%s=%d", cronHolderFlag, job.HolderToken)}
+	return []string{
+		"--" + cronCrontabFlag + "=" + job.Crontab, fmt.Sprintf("--%s=%d", cronHolderFlag, job.HolderToken),
+		"--" + cronUserFlag + "=" + job.User,
+	}
 }
 
 // callVariables returns the file's variables as a job's call gets them. The connection variables of a named crontab are wrapped in one
-// variable, which the call unwraps for the command.
+// variable, which the call unwraps for the command. For a line with a user, all variables are wrapped, and the call gets only a few.
 func callVariables(job *crontab.Job) (entries []string) {
 	if job.Crontab == "" {
 		return job.Variables
 	}
-	forCommand := []string{}
+	var forCommand []string
 	for _, entry := range job.Variables {
-		if name, _, _ := strings.Cut(entry, "="); slices.Contains(connectionVariables, name) {
+		name, _, _ := strings.Cut(entry, "=")
+		isForConnection := slices.Contains(connectionVariables, name)
+		if isForConnection || (job.User != "" && name != app.CronInputVariable) {
 			forCommand = append(forCommand, entry)
-		} else {
+		}
+		if !isForConnection && (job.User == "" || isCallSetting(name)) {
 			entries = append(entries, entry)
 		}
 	}
-	wrapped, _ := json.Marshal(forCommand) // Strings always encode.
-	return append(entries, app.CronVariablesVariable+"="+string(wrapped))
+	return append(entries, app.CronVariablesVariable+"="+strings.Join(forCommand, "\n")) // A line of a crontab has no newline.
 }
 
 // checkOwnConnection returns an error if a line of a named crontab has a connection flag. call has parsed only the line's flags.
@@ -90,17 +98,21 @@ func checkOwnConnection(call *app.App, job *crontab.Job) error {
 // newProgram returns the settings of a call, whose command also gets the variables that callVariables has wrapped.
 func (r *onceOptions) newProgram(a *app.App) *run.Program {
 	program := runopts.NewProgram(a)
-	if len(r.commandVariables) == 0 {
+	if len(r.commandVariables) == 0 && r.User == nil {
 		return program
 	}
 	program.Environment = func(exclude []string, extra ...string) []string {
-		env := newCallEnvironment(a.ChildEnvironment(exclude, extra...))
+		inherited := a.ChildEnvironment(exclude)
+		env := newCallEnvironment(inherited)
+		if r.User != nil {
+			env = userEnvironment(r.User, inherited)
+		}
 		if slices.ContainsFunc(r.commandVariables, setsURL) {
 			for _, name := range clusterVariables {
 				delete(env, name)
 			}
 		}
-		return env.with(r.commandVariables)
+		return env.with(slices.Concat(r.commandVariables, extra))
 	}
 	return program
 }

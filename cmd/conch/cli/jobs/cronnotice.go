@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -20,8 +21,14 @@ import (
 	"github.com/conch-lock/conch/internal/secretfile"
 )
 
-// cronNoticeFlag is the hidden flag that makes conch cron send one mail, and exit. Its value is a cronmail.Message as JSON.
+// cronNoticeFlag is the hidden flag that makes conch cron send one mail, and exit. Its value is a notice as JSON.
 const cronNoticeFlag = "cron-notice"
+
+// notice is a mail about the replica.
+type notice struct {
+	cronmail.Message
+	LineUser string // the user column of the line whose settings apply, or ""
+}
 
 // cronMailer implements crontab.Mailer. Each mail needs its own conch process, because the pool would reap a sendmail of the scheduler.
 // An empty file in the user's cache directory stands for each address that was told of a failure.
@@ -35,12 +42,14 @@ type cronMailer struct {
 func (m cronMailer) Send(job *crontab.Job, address, subject, text string) {
 	labels := app.ProcessLabels(nil, false)
 	message := cronmail.Message{
-		To: []string{address}, Job: job.Name, Command: subject, User: labels["user"], Host: labels["host"],
+		To: []string{address}, Job: job.Name, Command: subject, User: cmp.Or(job.User, labels["user"]), Host: labels["host"],
 		Date: time.Now(), Output: secretfile.RedactTokens(text),
 	}
 	message.From, _ = job.Variable("MAILFROM")
-	value, _ := json.Marshal(message) // Strings and the present time always encode.
-	env := slices.DeleteFunc(processEnvironment(m.app, job), func(entry string) bool { return strings.HasPrefix(entry, "CONCH_") })
+	value, _ := json.Marshal(notice{message, job.User}) // Strings and the present time always encode.
+	env := slices.DeleteFunc(processEnvironment(m.app, job), func(entry string) bool {
+		return strings.HasPrefix(entry, "CONCH_") && !strings.HasPrefix(entry, app.CronVariablesVariable+"=")
+	})
 	_, link, err := m.pool.Start([]string{"cron", "--" + cronNoticeFlag + "=" + string(value), "-"}, env)
 	if err != nil {
 		m.app.NotifyAlways("cannot send a mail to %s: %v", address, err)
@@ -51,15 +60,19 @@ func (m cronMailer) Send(job *crontab.Job, address, subject, text string) {
 }
 
 // sendNotice is the process that cronMailer.Send starts.
-func sendNotice(ctx context.Context, value string) error {
+func sendNotice(ctx context.Context, a *app.App, value string) error {
 	if _, err := child.OpenPoolLink(); err != nil {
 		return err
 	}
-	var message cronmail.Message
+	var message notice
 	if err := json.Unmarshal([]byte(value), &message); err != nil {
 		return err
 	}
-	if err := cronmail.Send(ctx, &message); err != nil {
+	if user, err := child.LookupUser(message.LineUser); err == nil && message.LineUser != "" {
+		variables, _ := a.Getenv(app.CronVariablesVariable)
+		message.Account = mailAccount(a, user, strings.Split(variables, "\n"))
+	}
+	if err := cronmail.Send(ctx, &message.Message); err != nil {
 		return fmt.Errorf("cannot send a mail to %s: %w", strings.Join(message.To, ", "), err)
 	}
 	return nil

@@ -26,6 +26,7 @@ type onceOptions struct {
 	allowRun      bool   // the value of --allow-run, which only conch cron reads
 
 	commandVariables []string // the value of cronVariablesFlag
+	userName         string   // the value of cronUserFlag
 }
 
 // OnceCommand returns the command conch once.
