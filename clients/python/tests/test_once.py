@@ -51,7 +51,8 @@ def test_a_pause_during_a_run_ends_the_retries(name):
     with conch.lock(name):
         assert conch.once(name, print, every=YEAR, retry=True).paused
     cli("once", "resume", name)
-    assert conch.once(name, lambda lock, run: run.attempt, every=YEAR, retry=True).value == 2
+    resumed = conch.once(name, print, every=YEAR, retry=True)
+    assert (resumed.ran, resumed.paused) == (False, False)
 
 
 def test_a_job_that_is_removed_while_it_runs_stays_removed(name):
