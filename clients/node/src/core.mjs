@@ -42,6 +42,7 @@ export class Core {
     this.thread = this.#config.needsCallerThread ? callerThread : workerThread;
     /** Aborts when the client is closed. */
     this.signal = this.#closing.signal;
+    onAbort(this.signal, () => {}); // keeps the shared listener, which each call would otherwise add and remove
     /** All watches share one rate limit, because they share the credential. */
     this.credentialLog = this.newRetryLog("UNAUTHENTICATED");
   }
@@ -91,7 +92,10 @@ export class Core {
       else if (event.code) this.warn(event.message, event.code);
       else this.log(event.level ?? "warn", event.message);
     };
-    return this.thread.start(command, (event) => context.runInAsyncScope(handle, undefined, event));
+    return this.thread.start(command, (event) => {
+      if (event.type === "granted" || event.type === "closed") listener(event); // these events run no code of the user
+      else context.runInAsyncScope(handle, undefined, event);
+    });
   }
 
   /**

@@ -87,7 +87,7 @@ export class Hold {
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #takeBy = -Infinity; // after which too little of the session remains to begin work
-  #endedAt = 0;
+  #lostAt = 0;
   #innerLostAt = -Infinity; // when a hold under this hold was last lost
   #confirmAt = -Infinity; // before which the cluster must not hear that the work has stopped
   /** @type {{ under: Hold[], signal?: AbortSignal } | undefined} */
@@ -223,10 +223,12 @@ export class Hold {
     if (this.#ending) return;
     const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
     this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", message: "the leadership was transferred" } : { code, message: why };
-    this.#endedAt = now();
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
     this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
-    if (this.isLost) this.#reportLossToOuter(this.#endedAt);
+    if (this.isLost) {
+      this.#lostAt = now();
+      this.#reportLossToOuter(this.#lostAt);
+    }
     this.#decided.resolve();
     if (!this.#controller && !this.isLost) return;
     this.#context.runInAsyncScope(() => {
@@ -285,7 +287,7 @@ export class Hold {
     const causes = Array.from(causesOf(error), (cause) => holdsByReason.get(cause));
     this.#confirmAt = Math.max(this.#confirmAt, this.#innerLostAt + this.#lockDelayMs);
     for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...causes]) {
-      if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#endedAt + this.#lockDelayMs);
+      if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#lostAt + this.#lockDelayMs);
     }
   }
 
@@ -298,7 +300,7 @@ export class Hold {
     if (this.released) return this.#closed.promise;
     const { wasUsed, hasTemporaryKeys, transferring: isTransferred } = this;
     const isLost = this.#ending !== undefined && this.#ending.code !== "CLOSED";
-    const delayMs = Math.max(0, this.#confirmAt - now());
+    const delayMs = this.#confirmAt === -Infinity ? 0 : Math.max(0, this.#confirmAt - now());
     const isSessionOver = wasUsed && this.#ending?.code === "SESSION_OVER";
     // A session that the holder has given up may still live, and its interrupted work must not count as released.
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);

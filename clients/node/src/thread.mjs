@@ -6,6 +6,7 @@ import * as fs from "node:fs";
 import * as net from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
+import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 import * as tls from "node:tls";
 import * as util from "node:util";
@@ -70,6 +71,8 @@ export class EngineThread {
   /** @type {Promise<void> | undefined} */
   #turn; // that callers are waiting for
   #turnedAt = -Infinity;
+  /** @type {number | undefined} */
+  #idleMs; // for how long the event loop had waited in total at the last check
 
   /** @param {boolean} prefersWorker Otherwise, and if no worker can start, the engine runs on the callers' event loop. */
   constructor(prefersWorker) {
@@ -129,8 +132,16 @@ export class EngineThread {
    * the next arrives, so several callers could otherwise keep all timers, sockets and signal handlers waiting.
    */
   yieldIfDue() {
-    if (now() - this.#turnedAt < maxTurnMs) return undefined;
-    this.#turn ??= nextTurn().then(() => {
+    const time = now();
+    if (this.#turn || time - this.#turnedAt < maxTurnMs) return this.#turn;
+    // A forced turn costs as much as a lock cycle, and an event loop that has waited meanwhile has turned by itself.
+    const idleBeforeMs = this.#idleMs;
+    this.#idleMs = performance.nodeTiming?.idleTime;
+    if (this.#idleMs !== idleBeforeMs) {
+      this.#turnedAt = time;
+      return undefined;
+    }
+    this.#turn = nextTurn().then(() => {
       this.#turn = undefined;
       this.#turnedAt = now();
     });
