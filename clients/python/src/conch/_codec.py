@@ -37,7 +37,7 @@ def _read_varint(data: _Bytes, i: int) -> Tuple[int, int]:
     raise ValueError("a number has more than 64 bits")
 
 
-def _integer(value: Any, low: int, high: int) -> int:
+def _integer(low: int, high: int, value: Any) -> int:
     """Return a value as an integer, if it is at least low and less than high. Digits and whole floats count as integers."""
     n = int(value)
     if not low <= n < high or (n != value and not isinstance(value, str)):
@@ -46,9 +46,9 @@ def _integer(value: Any, low: int, high: int) -> int:
 
 
 _TO_WIRE: Dict[str, Callable[[Any], int]] = {
-    "uint64": lambda value: _integer(value, 0, 1 << 64),
-    "int64": lambda value: _integer(value, -(1 << 63), 1 << 63) % (1 << 64),
-    "sint32": lambda value: (n := _integer(value, -(1 << 31), 1 << 31)) << 1 ^ n >> 31,
+    "uint64": functools.partial(_integer, 0, 1 << 64),
+    "int64": lambda value: _integer(-(1 << 63), 1 << 63, value) % (1 << 64),
+    "sint32": lambda value: (n := _integer(-(1 << 31), 1 << 31, value)) << 1 ^ n >> 31,
     "bool": bool,
     **{enum: {name: n for n, name in names.items()}.__getitem__ for enum, names in _ENUMS.items()},
 }

@@ -138,7 +138,7 @@ class _Engine:
         """Close the connection as soon as no hold needs it."""
         self._is_orphaned = True
         if self._running.locked() or self.dispatcher.router.links:
-            self.post(self._note_stall)  # any function wakes the engine
+            self.post(_now)  # any function wakes the engine
 
     def stalled_for(self, since: float) -> float:
         """Return for how long this process was stalled after a time. The engine may not have continued yet.
@@ -212,12 +212,12 @@ class _Engine:
             with contextlib.suppress(OSError):  # calls must succeed or time out without a free file descriptor, too
                 self._wakeup = _Wakeup()
             self._receive(0)  # the node may have closed the connection of an idle client
-        self._note_stall()
         for _ in range(min(len(self._inbox), _MAX_IN_FLIGHT)):
             function, arguments = self._inbox.popleft()
             function(*arguments)
             del function, arguments  # they would keep a client alive during the wait
         now = _now()
+        self._note_stall(now)
         if now >= dispatcher.inspect_at:
             self._inspect(now)
         due = min(dispatcher.tick(now), dispatcher.inspect_at)
@@ -233,7 +233,8 @@ class _Engine:
             router.disconnect()
         if (until and until.is_set and sys.is_finalizing()) or (self._is_idle() and (until or self._is_retired())):
             return
-        if self._note_stall() and router.current and router.current.answered and router.current.asked:
+        now = _now()
+        if self._note_stall(now) and router.current and router.current.answered and router.current.asked:
             # Each system call may cost another wait for the interpreter lock. The response has had time to arrive, so skip the poll.
             heard = router.heard
             router.read(router.current)
@@ -242,11 +243,10 @@ class _Engine:
             due = now
         self._due = max(due, self._due)
         self._is_asleep = True
-        self._receive(0 if self._inbox else max(0.0, due - _now()))
+        self._receive(0 if self._inbox else max(0.0, due - now))
 
-    def _note_stall(self) -> bool:
+    def _note_stall(self, now: float) -> bool:
         """Report whether the thread is late enough for a stall, and record that."""
-        now = _now()
         late, self._due = now - self._due, now
         if late < _MIN_STALL:
             return False
@@ -261,7 +261,7 @@ class _Engine:
         else:
             ready = self._wait_for_sockets([], links, min(timeout, _INBOX_INTERVAL))
         self._is_asleep = False
-        self._note_stall()
+        self._note_stall(_now())
         if wakeup and wakeup.reader.fileno() in ready:
             wakeup.reader.recv(4096)
         for link in links:

@@ -26,12 +26,12 @@ def _enclosing_holds() -> List[_Hold]:
     return [h for h in _enclosing.get() if h.scoped and h.delivered and not h.given_back and h.process == os.getpid()]
 
 
-def _protecting_holds(caller: _Caller) -> List[_Hold]:
-    """Return the locks and leaderships of the with statements that a caller is in, without those that it has only inherited.
+def _protecting_holds(enclosing: List[_Hold], caller: _Caller) -> List[_Hold]:
+    """Return the enclosing holds whose with statements a caller is in, without those that it has only inherited.
 
     A lost hold counts only until its statement is gone, because its __exit__ may never be called.
     """
-    own = [h for h in _enclosing_holds() if caller is h.owner() or caller is h.waiter()]
+    own = [h for h in enclosing if caller is h.owner() or caller is h.waiter()]
     return [h for h in own if h.is_live() or (h.guard and h.guard.awaits_exit())]
 
 

@@ -55,13 +55,14 @@ class _Lock:
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)
         named = [h for h in [present() for present in self._under] if h and h.token and not h.given_back and h.process == os.getpid()]
-        waiting = _Waiting(began, wait, named + _protecting_holds(caller), blocking)
+        outer = _enclosing_holds()
+        waiting = _Waiting(began, wait, named + _protecting_holds(outer, caller) if outer else named[:], blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
         is_repeated = False
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
-            hold.outer = named + _enclosing_holds()
+            hold.outer = named + outer
             try:
                 await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
@@ -203,7 +204,8 @@ async def _pass_gate(hold: _Hold, ticket: _Ticket, waiting: _Waiting) -> bool:
     hold.ticket = ticket
     ticket.join()
     hold.was_queued = not ticket.is_set
-    await waiting.wait_for((ticket, hold.ended), waiting.time_left())
+    if hold.was_queued:
+        await waiting.wait_for((ticket, hold.ended), waiting.time_left())
     if hold.ended.is_set:
         ticket.leave()  # another thread may have closed the hold before the ticket had joined
     hold.check()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import List, Optional, Sequence
+from typing import Awaitable, List, Optional, Sequence
 
 from ._clock import _now
 from ._events import _any_set, _Event, _wait_for
@@ -28,13 +28,17 @@ class _Waiting:
 
     def check_outer(self) -> None:
         """Raise the loss of an outer hold, and forget the holds that were released."""
-        for hold in [hold for hold in self._outer if not hold.is_live()]:
-            if hold.is_lost():
-                hold.check()
-            self._outer.remove(hold)
+        for hold in self._outer[:]:
+            if not hold.is_live():
+                if hold.is_lost():
+                    hold.check()
+                self._outer.remove(hold)
 
-    async def wait_for(self, events: Sequence[_Event], timeout: Optional[float]) -> bool:
+    def wait_for(self, events: Sequence[_Event], timeout: Optional[float]) -> Awaitable[bool]:
         """Like _wait_for, but raise Lost if an outer hold is lost, even if one of the events is set."""
+        return self._wait_under_outer(events, timeout) if self._outer else _wait_for(events, timeout, self._blocking)
+
+    async def _wait_under_outer(self, events: Sequence[_Event], timeout: Optional[float]) -> bool:
         end = None if timeout is None else _now() + timeout
         while self._outer:
             count = len(self._outer)
