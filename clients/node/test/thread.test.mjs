@@ -5,6 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import conch, { Client } from "../conch.mjs";
 import { startFakeNode } from "./fake-node.mjs";
 import { runProgram } from "./helpers.mjs";
@@ -31,6 +32,21 @@ test("callers that work between their calls let the event loop turn, also under 
     const steps = Number((await runProgram(node, program)).stdout);
     assert(steps >= 1 && steps <= 8, `${call}: ${steps} steps ran without a timer, want at most two for each of 4 callers`);
   }
+});
+
+test("a caller whose event loop turns by itself opens no message channel", async (t) => {
+  const program = `
+    await client.get("key");
+    let ports = 0;
+    require("node:async_hooks").createHook({ init: (_, type) => (ports += type === "MESSAGEPORT") }).enable();
+    for (let i = 0; i < 4; i++) {
+      await new Promise((resolve) => setTimeout(resolve, 60));
+      await client.get("key");
+    }
+    console.log(String(ports));`;
+  const node = await startFakeNode(t);
+  node.handlers.range = () => sleep(20, {}); // so that the caller's event loop waits, also on a busy machine
+  assert.equal((await runProgram(node, program)).stdout, "0\n");
 });
 
 test("a lock is granted after the working directory was deleted", async (t) => {
