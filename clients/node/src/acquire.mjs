@@ -63,6 +63,7 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
  * @param {Hold} hold @param {Hold[]} under @param {AbortSignal} signal
  */
 function withdrawOnEnd(hold, under, signal) {
+  if (!under.length) return onAbort(signal, () => withdraw(hold));
   const unsubscribes = under.map((outer) => onAbort(outer.signal, () => outer.isLost && withdraw(hold)));
   unsubscribes.push(onAbort(signal, () => withdraw(hold)));
   return () => unsubscribes.forEach((unsubscribe) => unsubscribe());

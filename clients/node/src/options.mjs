@@ -61,7 +61,7 @@ export class ClaimOptions {
     /** Without a response, a claim in OpenSession cannot be cancelled. So it must not block others for long, or depose a leader. */
     this.opensWithClaim = ttlMs <= defaultTtlMs && !this.fields.atLeastMs && !this.fields.preempt;
     /** The locks that the caller holds while it waits, or has lost. @type {Hold[]} */
-    this.under = (options.under ?? []).map(Claim.holdOf).filter((hold) => !hold.isOver() || hold.isLost);
+    this.under = options.under?.map(Claim.holdOf).filter((hold) => !hold.isOver() || hold.isLost) ?? [];
     /** A grant beside a leader of the same name is an error. Otherwise, such a conflict is a warning. */
     this.failsOnConflict = kind === "locks";
   }

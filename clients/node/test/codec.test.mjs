@@ -24,6 +24,14 @@ test("the codec agrees with Go's protobuf on every field", () => {
   }
 });
 
+test("labels are encoded anew unless they are the same frozen object", () => {
+  const [frozen, changing] = [Object.freeze({ host: "a" }), { host: "b" }];
+  const hostIn = (labels) => decode("OpenSessionRequest", encode("OpenSessionRequest", { labels })).labels.host;
+  assert.deepEqual([frozen, frozen, changing].map(hostIn), ["a", "a", "b"]);
+  changing.host = "c";
+  assert.deepEqual([changing, frozen, Object.freeze({ host: "d" })].map(hostIn), ["c", "a", "d"]);
+});
+
 test("unknown fields of every wire type are skipped", () => {
   const unknown = "f80701" + "f9070102030405060708" + "fa07026162" + "fd0701020304";
   assert.deepStrictEqual(decode("KeepAlive", hex(`${unknown}0805${unknown}`)), { session: 5 });

@@ -53,6 +53,13 @@ export class Writer {
     this.#length += size;
   }
 
+  /** @param {Uint8Array} data */
+  bytes(data) {
+    this.#reserve(data.length);
+    this.#buffer.set(data, this.#length);
+    this.#length += data.length;
+  }
+
   /** Leaves one byte for the length of what follows. Returns the argument for endNested. */
   beginNested() {
     this.varint(0);
@@ -160,6 +167,19 @@ function writeValue(writer, field, value) {
   }
 }
 
+/** The last frozen map of each field, with its encoding. Most requests have the same labels. */
+const lastMaps = /** @type {Map<Field, { map: object, data: Buffer }>} */ (new Map());
+
+/** @param {Field} field @param {Record<string, string>} map */
+function encodeMap(field, map) {
+  const last = lastMaps.get(field);
+  if (last?.map === map) return last.data;
+  const writer = new Writer();
+  for (const key in map) writeValue(writer, field, { key, value: map[key] });
+  if (Object.isFrozen(map)) lastMaps.set(field, { map, data: writer.finish() });
+  return writer.finish();
+}
+
 /** @param {Writer} writer @param {string} type @param {Message} message */
 function writeMessage(writer, type, message) {
   for (const name in message) {
@@ -167,7 +187,7 @@ function writeMessage(writer, type, message) {
     if (value === undefined || value === null || value === 0 || value === false || value === "") continue;
     const field = /** @type {Field} */ (tables[type].get(name));
     if (field.type === "map") {
-      for (const key in value) writeValue(writer, field, { key, value: value[key] });
+      writer.bytes(encodeMap(field, value));
     } else if (!field.repeated) {
       writeValue(writer, field, value);
     } else if (field.isVarint) {

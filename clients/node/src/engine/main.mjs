@@ -52,7 +52,7 @@ export class Host {
   constructor(post, { labels, pauseCause, takenSlots }) {
     this.takenGrants = takenSlots && new TakenGrants(takenSlots);
     this.#post = post;
-    this.labels = labels;
+    this.labels = Object.freeze(labels); // so that the codec encodes them only once
     this.pauseCause = pauseCause;
   }
 
