@@ -36,6 +36,25 @@ func (c *servers) Leader(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("etcd: no member leads: %w", last)
 }
 
+// MoveLeader implements [system.LeaderMover].
+func (c *servers) MoveLeader(ctx context.Context, server int) error {
+	successor, err := fetchStatus(ctx, c.endpoints[server])
+	if err != nil {
+		return err
+	}
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	client, err := newClient(c.endpoints[leader : leader+1]) // Only the leader accepts the request.
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	_, err = client.MoveLeader(ctx, successor.Header.MemberId)
+	return err
+}
+
 // Term implements [system.TermReporter].
 func (c *servers) Term(ctx context.Context) (term uint64, err error) {
 	for i, endpoint := range c.endpoints {

@@ -17,7 +17,7 @@ type Placement struct {
 // Placeable is a system whose servers can run at different sites.
 type Placeable interface {
 	System
-	// StartAt is like Start, with one server for each placement. The cluster implements [TermReporter].
+	// StartAt is like Start, with one server for each placement. The cluster implements [TermReporter] and [LeaderMover].
 	StartAt(ctx context.Context, dir string, placements []Placement) (Cluster, error)
 }
 
@@ -25,6 +25,12 @@ type Placeable interface {
 type TermReporter interface {
 	// Term returns the highest Raft term of the running servers.
 	Term(ctx context.Context) (uint64, error)
+}
+
+// LeaderMover is a cluster whose leader can be chosen.
+type LeaderMover interface {
+	// MoveLeader makes the server with the given index the leader.
+	MoveLeader(ctx context.Context, server int) error
 }
 
 // PlaceOnLoopback returns placements on free loopback ports that are reached through a network, which may be nil.
