@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/raftnode/wal"
 	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
@@ -81,4 +82,38 @@ func TestGroupResumesAfterAllDisksWereFull(t *testing.T) {
 			t.Errorf("the first %d values of node %v differ from the acknowledged values, want them equal", len(acknowledged), n.id)
 		}
 	}
+}
+
+// TestSnapshotIsPostponedWhileLogHasNoSpaceForItsMarker restarts a node whose active segment is used up. A restart discards the
+// preallocated segment, and the disk then has space for a snapshot, but not for that segment.
+func TestSnapshotIsPostponedWhileLogHasNoSpaceForItsMarker(t *testing.T) {
+	c := newSimCluster(t, 65, 3, smallTuning())
+	l := c.waitForLeader()
+	l.proposeValues(numberedValues("v", 20)...)
+	c.waitAppliedEverywhere("v19")
+	c.runFor(2 * sealAfter)
+	f := c.nodeByID(l.id%3 + 1)
+	filler := wal.Batch{Mark: wal.Mark{Index: firstIndex, Term: firstTerm}, Sync: true}
+	for log, frame := f.replica.log.disk.wal, 0; log.FreeBytes() >= frame; {
+		before := log.FreeBytes()
+		if err := log.Append(filler); err != nil {
+			t.Fatal(err)
+		}
+		frame = before - log.FreeBytes()
+	}
+	f.crashNode(memdisk.DropUnsynced(), false)
+	f.fs.SetHook(func(op memdisk.Op) error {
+		if op.Kind == memdisk.OpWrite && strings.HasSuffix(op.Name, "next.tmp") {
+			return errNoSpace
+		}
+		return nil
+	})
+	c.tuning = snapshotTuning()
+	f.startReplica()
+	c.runFor(time.Second)
+	if !f.isUp() {
+		t.Fatalf("the node stopped with the error %v, want it to postpone the snapshot", f.err)
+	}
+	f.fs.SetHook(nil)
+	c.runUntil("a snapshot", 2*diskFullRetryDelay, func() bool { return f.replica.Status().Snapshot > firstIndex })
 }

@@ -81,5 +81,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"200356", "a confirmation in the entry that ended its session kept the event of that end from the client"},
 		{"3 pace=1 length=3.7s work=keeping programs=today",
 			"the simulation's own: a node crashed between two membership changes of a batch, and the checker took the first for the newest"},
+		{"1374", "after a restart on a full disk, a snapshot took the space of the next log segment, and the node stopped at the marker"},
 	}
 }

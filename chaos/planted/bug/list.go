@@ -24,6 +24,7 @@ const (
 	SnapshotHashUnchecked
 	SnapshotNotMarked
 	SnapshotFailureUnreported
+	SnapshotTakesLogSpace
 
 	// Consensus.
 
@@ -247,6 +248,7 @@ var bugs = [...]struct{ name, breaks string }{
 	SnapshotHashUnchecked:     {"snapshot-hash-unchecked", "a follower accepts a received snapshot without comparing its hash"},
 	SnapshotNotMarked:         {"snapshot-not-marked", "a snapshot is not marked in the log, which is dropped all the same"},
 	SnapshotFailureUnreported: {"snapshot-failure-unreported", "raft is not told that a snapshot did not arrive"},
+	SnapshotTakesLogSpace:     {"snapshot-takes-log-space", "on a full disk, a snapshot takes the space that its marker needs"},
 
 	PromisedBeforeSync: {"promised-before-sync", "votes and acknowledgements are sent before what they promise is on disk"},
 	VoteNotWritten:     {"vote-not-written", "term and vote are not written"},
