@@ -23,10 +23,8 @@ import (
 const (
 	// A crontab has keptLines that are equal on both machines, and as many lines whose commands differ.
 	keptLines = 4
-	// holderFaultDelay puts the fault into the second within which the holder starts the lines.
-	holderFaultDelay = 500 * time.Millisecond
 	// holderFaultTime exceeds the TTL, and ends within the grace time, in which a former holder would still catch up.
-	holderFaultTime = 22 * time.Second
+	holderFaultTime = 20 * time.Second
 )
 
 // holderFaults start a fault on a machine, and return the function that ends it.
@@ -48,14 +46,15 @@ var holderFaults = map[string]func(m *crontabMachine) (end func()){
 // TestNamedCrontabOutlivesItsHolder breaks the holder of a crontab at a due time, in the middle of a deploy. No line may run twice. An
 // unchanged line may lack that run only if its job reports a failure, and every line must run at the next due time.
 func TestNamedCrontabOutlivesItsHolder(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for two due times")
+	tier.Require(t, tier.Release, "it waits for three due times")
 	testenv.RequireIdle(t, "the standby must take over within the grace time")
 	bed := &testbed{env: append(os.Environ(), "TZ=UTC")}
 	var err error
 	bed.binary, err = cluster.Build(t.Context(), t.TempDir())
 	must(t, err)
 	bed.startNode(t)
-	due := time.Now().Add(15 * time.Second).Truncate(time.Minute).Add(time.Minute)
+	// The lines run once before the fault, because a job that has never run would wait for the end of the edited lines' runs.
+	due := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(2 * time.Minute)
 	var rows sync.WaitGroup
 	for _, mode := range []string{"file", "directory"} {
 		for name, startFault := range holderFaults {
@@ -97,13 +96,17 @@ func (c *namedCrontab) breakHolder(due time.Time, startFault func(*crontabMachin
 	must(t, resource.Close())
 	c.resource = resource.Name()
 
-	time.Sleep(time.Until(due.Add(-15 * time.Second)))
 	holder := c.startMachine("old", "now runs the crontab")
-	c.startMachine("new", "standing by")
-	time.Sleep(time.Until(due.Add(holderFaultDelay)))
+	standby := c.startMachine("new", "standing by")
+	time.Sleep(time.Until(due))
+	c.await("the first run of an edited line", func() bool { // The holder starts the lines over a second, so most are still to come.
+		return slices.ContainsFunc(c.runsFor(due), func(r lineRun) bool { return strings.HasPrefix(r.line, "edited") })
+	})
 	broken := time.Now()
 	endFault := startFault(holder)
-	time.Sleep(holderFaultTime)
+	c.await("the takeover", func() bool { return strings.Contains(standby.readLog(), "now runs the crontab") })
+	t.Logf("the standby took over %.1f s after the fault", time.Since(broken).Seconds())
+	time.Sleep(time.Until(broken.Add(holderFaultTime)))
 	endFault()
 	next := due.Add(time.Minute)
 	time.Sleep(time.Until(next))
@@ -167,7 +170,7 @@ func (c *namedCrontab) hasFailedRun(job string, due time.Time) bool {
 }
 
 func (c *namedCrontab) await(what string, isReached func() bool) {
-	for began := time.Now(); !isReached(); time.Sleep(200 * time.Millisecond) {
+	for began := time.Now(); !isReached(); time.Sleep(20 * time.Millisecond) {
 		if time.Since(began) > 30*time.Second {
 			c.t.Fatalf("waited in vain for %s", what)
 		}
@@ -202,20 +205,21 @@ func (c *namedCrontab) startMachine(version, logText string) *crontabMachine {
 	var err error
 	m.log, err = os.Create(filepath.Join(dir, "log"))
 	must(c.t, err)
-	readLog := func() string {
-		text, _ := os.ReadFile(m.log.Name())
-		return string(text)
-	}
 	m.start()
 	c.t.Cleanup(func() {
 		m.kill()
 		m.log.Close()
 		if c.t.Failed() {
-			c.t.Logf("the log of the %s machine:\n%s", version, readLog())
+			c.t.Logf("the log of the %s machine:\n%s", version, m.readLog())
 		}
 	})
-	c.await("the log line "+logText, func() bool { return strings.Contains(readLog(), logText) })
+	c.await("the log line "+logText, func() bool { return strings.Contains(m.readLog(), logText) })
 	return m
+}
+
+func (m *crontabMachine) readLog() string {
+	text, _ := os.ReadFile(m.log.Name())
+	return string(text)
 }
 
 func (m *crontabMachine) start() {

@@ -221,6 +221,8 @@ const (
 	PauseClearsLate
 	SkipUnreported
 	UnstartedCallDropped
+	RenamedLineOverlaps
+	EarlierDueRepeated
 	FailedStartUsesPeriod
 
 	// Sharded elections.
@@ -423,6 +425,8 @@ var bugs = [...]struct{ name, breaks string }{
 	PauseClearsLate:       {"pause-clears-late", "a late job is healthy after a pause"},
 	SkipUnreported:        {"skip-unreported", "a due time that loses its run to another schedule gets no warning"},
 	UnstartedCallDropped:  {"unstarted-call-dropped", "a call that fails before it records its run is not repeated"},
+	RenamedLineOverlaps:   {"renamed-line-overlaps", "an edited line of a named crontab starts during the run under its old name"},
+	EarlierDueRepeated:    {"earlier-due-repeated", "a holder with a slow clock runs a due time of its predecessor under a new name"},
 	FailedStartUsesPeriod: {"failed-start-uses-period", "a recorded run whose command never started is not repeated"},
 
 	ShardMovesEarly: {"shard-moves-early", "a worker resigns a shard that moves before the shard's work has returned"},
