@@ -24,13 +24,13 @@ func TestGuideMovesExistingCrontabs(t *testing.T) {
 	first.run(t, "conch access shop/cron >/shared/url; install -m 666 /dev/null /shared/runs")
 	const record = "echo $(id -un) $CONCH_PERIOD >>/shared/runs\n"
 	for _, m := range machines {
-		m.write(t, "/usr/local/bin/crontab", crontabProgram)
+		m.write(t, "/usr/bin/crontab", crontabProgram)
 		m.write(t, "/var/spool/root", "* * * * * "+record)
 		m.write(t, "/etc/cron.d/shop", "* * * * * daemon "+record)
-		m.run(t, "chmod +x /usr/local/bin/crontab; chmod 644 /etc/cron.d/shop")
 		for _, step := range []string{"crontab -r", "mv /etc/cron.d/shop"} {
 			steps := findExample(t, "docs/jobs.md", func(e docexamples.Example) bool { return strings.Contains(e.Text, step) })
 			m.run(t, "URL=$(cat /shared/url)\n"+steps)
+			_, _ = m.try("URL=$(cat /shared/url)\n" + steps) // Repeating the steps may fail, but must not empty the moved crontab.
 		}
 	}
 	first.await(t, "grep -q ^root /shared/runs && grep -q ^daemon /shared/runs")
