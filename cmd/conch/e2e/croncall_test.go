@@ -152,6 +152,7 @@ func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 		"--credential-file=admin.token auth credential create a/cron --out valid.token",
 		"--credential-file=admin.token auth grant add client a/cron --under a",
 		"--credential-file=admin.token auth credential create b/cron --out cron.token",
+		"--credential-file=admin.token auth grant add client b/cron --under b", // A replica without any allowed job would exit.
 	} {
 		must(t, s.conch(strings.Fields("--cell=team "+command)...).err())
 	}
@@ -161,7 +162,6 @@ func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 	r.awaitLog(t, "using cell team of the cluster of this machine's node at 127.0.0.1:1;")
 	s.write("node.toml", fmt.Sprintf("listen-client = %q", s.cluster.Endpoints()[0]))
 	r.awaitLog(t, "warning: a/job cannot run until this is resolved")
-	r.awaitLog(t, "warning: b/job cannot run until this is resolved")
 	must(t, os.Rename(filepath.Join(s.dir, "valid.token"), filepath.Join(s.dir, "cron.token")))
 	r.awaitLog(t, "a/job: succeeded")
 }
