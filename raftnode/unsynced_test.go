@@ -3,10 +3,14 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/raftnode/disk"
 	"github.com/conch-lock/conch/testkit/memdisk"
 )
 
@@ -158,5 +162,52 @@ func TestClosedLeaderHasEveryAppliedEntryOnDisk(t *testing.T) {
 	}
 	if last := l.replica.Status().Last; last != applied {
 		t.Errorf("after Close, the log ends at entry %d, want the applied entry %d", last, applied)
+	}
+}
+
+// readAsStopped copies the node's files into a data directory, and returns the state that a recovery reads from there.
+func (n *simNode) readAsStopped() *recordingMachine {
+	t := n.c.t
+	t.Helper()
+	dir := t.TempDir()
+	_, err := openDataDir(disk.OS{}, dir, Identity{Cluster: 7, Node: n.id, Name: fmt.Sprint("n", n.id), Directory: 1}, 0)
+	for _, from := range []string{path.Join("/data/g", logDirName), snapshotDir("/data/g")} {
+		to := filepath.Join(dir, cellsDir, "default", path.Base(from))
+		names, listErr := n.fs.List(from)
+		err = errors.Join(err, listErr, os.MkdirAll(to, 0o700))
+		for _, name := range names {
+			data, readErr := n.fs.ReadFile(path.Join(from, name))
+			err = errors.Join(err, readErr, os.WriteFile(filepath.Join(to, name), data, 0o600))
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	machine := &recordingMachine{}
+	if _, _, err := ReadStopped(dir, 1, "default", machine); err != nil {
+		t.Fatal(err)
+	}
+	return machine
+}
+
+// TestSurvivorWithHighestTermAndIndexHasAcknowledgedEntry checks the rule by which an operator chooses the node for a recovery. At the
+// power cut, the leader has not synced the entry, and no follower knows that the entry is committed.
+func TestSurvivorWithHighestTermAndIndexHasAcknowledgedEntry(t *testing.T) {
+	c := newSimCluster(t, 75, 3, smallTuning())
+	l := slowLeader(c)
+	l.commitValue("acknowledged")
+	for _, n := range c.nodes {
+		n.crashNode(memdisk.DropUnsynced(), false)
+	}
+	leader, follower := l.readAsStopped(), c.nodeByID(l.id%3+1).readAsStopped()
+	if slices.Contains(leader.values, "acknowledged") {
+		t.Fatalf("the former leader has %q, want it to lack the acknowledged value", leader.values)
+	}
+	if follower.term != leader.term || follower.index <= leader.index {
+		t.Errorf("the follower reports term %d and index %d, want the former leader's term %d and an index above %d",
+			follower.term, follower.index, leader.term, leader.index)
+	}
+	if !slices.Contains(follower.values, "acknowledged") {
+		t.Errorf("the follower has %q, want the acknowledged value", follower.values)
 	}
 }
