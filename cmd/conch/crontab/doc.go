@@ -47,6 +47,7 @@
 //     record shows that the job was installed for it (term.go).
 //  3. After a takeover or an edit, the holder declares the new names, and then deletes the vanished records under their jobs' locks.
 //     Until then, a job that has never run waits (sweeper.go).
+//  4. A line that uses flock waits for the runs of earlier holders that may hold its file on another machine (flockwait.go).
 //
 // # Requests
 //

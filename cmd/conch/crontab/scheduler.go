@@ -270,19 +270,16 @@ func (s *Scheduler) stop() (forwarded syscall.Signal) {
 	close(s.reconciler.files)
 	s.stopNotifier()
 	s.endStandby()
+	s.endTerm()
 	s.workers.Go(s.Roster.Stop)
 	running := s.reap(0)
 	if running > 0 {
 		s.Warn("stopping when the running jobs have ended; a second signal is forwarded to them")
 	}
-	if s.handOver() {
-		s.Warn("keeping the crontab's lock until the lines that share a flock file have ended")
-	}
 	for running > 0 {
 		select {
 		case <-s.Processes.Changed():
 			running = s.reap(forwarded)
-			s.handOver()
 		case sig := <-s.Signals:
 			if isStopRequest(sig) && time.Since(requested) >= duplicateSignalWindow {
 				forwarded = sig.(syscall.Signal)

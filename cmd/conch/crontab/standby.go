@@ -2,7 +2,6 @@ package crontab
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -171,9 +170,8 @@ func (b *standby) isFailingFor(due time.Time) bool {
 
 // returnToStandby ends the workers after a loss of the lock. It stops no command, because each run holds the lock of its own job.
 func (s *Scheduler) returnToStandby() {
-	t := s.term
-	s.Warn("warning: this replica has lost the crontab's lock, and starts no more runs: %s", s.Messages.DescribeError(t.hold.Err()))
-	t.cancel()
+	s.Warn("warning: this replica has lost the crontab's lock, and starts no more runs: %s", s.Messages.DescribeError(s.term.hold.Err()))
+	s.endTerm()
 	for _, j := range s.jobs {
 		j.cancel()
 	}
@@ -181,26 +179,18 @@ func (s *Scheduler) returnToStandby() {
 		g.isRetired.Store(true)
 		g.store.Close()
 	}
-	s.term, s.jobs, s.groups, s.lastTick = nil, nil, nil, time.Time{}
-	s.workers.Go(t.hold.Release)
+	s.jobs, s.groups, s.lastTick = nil, nil, time.Time{}
 	s.startStandby()
 	s.standby.failingSince = time.Now().Add(-sdk.DefaultTTL)
 }
 
-// handOver releases the lock of a replica that stops. It keeps the lock while a line runs that shares a flock file with another line,
-// because that file does not exclude a run on the next holder. It reports whether the replica still has the lock.
-func (s *Scheduler) handOver() (isHolder bool) {
-	t := s.term
-	if t == nil {
-		return false
+// endTerm releases the crontab's lock if the replica holds it. The replica's runs continue.
+func (s *Scheduler) endTerm() {
+	if t := s.term; t != nil {
+		t.cancel()
+		s.workers.Go(t.hold.Release)
+		s.term = nil
 	}
-	t.cancel()
-	if s.hasCall(func(job *Job) bool { return sharesFlockFile(job, t.latest.Load().jobs) }) {
-		return true
-	}
-	s.term = nil
-	s.workers.Go(t.hold.Release)
-	return false
 }
 
 // hasCall reports whether a call of a matching job is running.
@@ -213,13 +203,4 @@ func (s *Scheduler) hasCall(matches func(*Job) bool) bool {
 		}
 	}
 	return false
-}
-
-// sharesFlockFile reports whether a job with another name passes one of a job's files to flock.
-func sharesFlockFile(job *Job, jobs []Job) bool {
-	own := job.FlockFiles()
-	isOwn := func(file string) bool { return slices.Contains(own, file) }
-	return own != nil && slices.ContainsFunc(jobs, func(other Job) bool {
-		return other.Name != job.Name && slices.ContainsFunc(other.FlockFiles(), isOwn)
-	})
 }

@@ -239,19 +239,50 @@ func TestHolderDeletesOnlyRecordsOfItsCrontab(t *testing.T) {
 	})
 }
 
-func TestStoppingHolderKeepsLockOnlyForSharedFlockFile(t *testing.T) {
-	for file, start := range map[string]string{"/run/db": "15m..15m3s", "/run/other": "12m..12m1s"} {
-		simulateNamed(t, func(c *fakeCluster) {
-			dump, load := "5m 0 flock /run/db dump", "1s 0 flock "+file+" load"
-			text := "10 * * * * " + dump + "\n12 * * * * " + load + "\n"
-			first := c.startReplica("first", text, 0)
-			c.startReplica("second", text, 0)
-			c.advanceTo("11m")
-			first.signal(syscall.SIGTERM)
-			c.advanceTo("30m")
-			c.expectRuns(dump+" in 10m..10m1s", load+" in "+start)
+func TestOnlyLinesThatShareFlockFileWaitForRunOfPreviousHolder(t *testing.T) {
+	const dump, load, other = "5m 0 flock /run/db dump", "1s 0 flock /run/db load", "1s 0 flock /run/other other"
+	const text = "10 * * * * " + dump + "\n12 * * * * " + load + "\n13 * * * * " + other + "\n"
+	for name, endTerm := range map[string]func(*fakeReplica){
+		"the holder is stopped": func(r *fakeReplica) { r.signal(syscall.SIGTERM) },
+		"the holder loses the lock": func(r *fakeReplica) {
+			r.setFault(allRejected)
+			r.hold.Release()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateNamed(t, func(c *fakeCluster) {
+				first := c.startReplica("first", text, 0)
+				second := c.startReplica("second", text, 0)
+				c.advanceTo("11m")
+				endTerm(first)
+				c.advanceTo("30m")
+				c.expectRuns(dump+" in 10m..10m1s", other+" in 13m..13m1s", load+" in 15m..15m4s")
+				second.expectLog("may still use the line's flock file", 1)
+			})
 		})
 	}
+}
+
+func TestLineWithFlockWaitsForRunOfLineThatDeployHasRemoved(t *testing.T) {
+	simulateNamed(t, func(c *fakeCluster) {
+		const dump, load, other = "5m 0 flock /run/db dump", "1s 0 flock /run/db load", "1s 0 other"
+		const kept = "8,12 * * * * " + load + "\n9,13 * * * * " + other + "\n"
+		old := c.startReplica("old", kept+"10 * * * * "+dump+"\n", 0)
+		c.startReplica("new", kept, 0)
+		c.advanceTo("11m")
+		old.signal(syscall.SIGTERM)
+		c.advanceTo("30m")
+		c.expectRuns(load+" in 8m..8m1s", other+" in 9m..9m1s", dump+" in 10m..10m1s", other+" in 13m..13m1s", load+" in 15m..15m5s")
+	})
+}
+
+func TestHolderLeavesItsOwnRunsToFlock(t *testing.T) {
+	simulateNamed(t, func(c *fakeCluster) {
+		const dump, load = "5m 0 flock /run/db dump", "1s 0 flock -n /run/db load"
+		c.startReplica("web", "10 * * * * "+dump+"\n12 * * * * "+load+"\n", 0)
+		c.advanceTo("30m")
+		c.expectRuns(dump+" in 10m..10m1s", load+" in 12m..12m1s")
+	})
 }
 
 func TestLossOfLockStopsNoCommandAndEndsScheduling(t *testing.T) {

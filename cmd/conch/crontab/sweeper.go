@@ -99,6 +99,7 @@ func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 	isDone = !slices.ContainsFunc(vanished, func(job *vanishedJob) bool { return !job.isRemoved })
 	if isDone {
 		v.isSettled.Store(true)
+		w.term.earlier.noteSwept()
 	}
 	w.announceRemovals(vanished, v, since)
 	return isDone, err

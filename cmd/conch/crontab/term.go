@@ -19,6 +19,7 @@ type term struct {
 	latest atomic.Pointer[version] // nil before the first tick
 	// changed tells the sweeper that latest has changed.
 	changed chan struct{}
+	earlier earlierRuns
 }
 
 // version is one version of the crontab within a term.
@@ -56,7 +57,9 @@ func (t *term) load(jobs []Job, lastTick, now time.Time) (startSweep func()) {
 		return func() {}
 	}
 	v := &version{jobs: jobs}
-	if old != nil {
+	if old == nil {
+		t.earlier.setJobs(jobs)
+	} else {
 		v.loaded = now
 		if minute := now.Truncate(tickInterval); minute.After(lastTick) {
 			v.firstDue = minute

@@ -56,6 +56,8 @@ type worker struct {
 	reported    string        // the failure that was logged last, so that it is not repeated at once
 	reportedAt  time.Time
 	slotWanted  time.Time // since when the worker waits for a slot, or zero
+
+	flockWaitLogged time.Time // the latest due time for which logFlockWait has logged, or zero
 }
 
 // run takes a step whenever the previous step or a new order asks for one, until ctx ends.
@@ -234,7 +236,23 @@ func (w *worker) decide() (decision, error) {
 	w.rival = 0
 	w.logSkip(d.skipped)
 	w.logDropped(d.dropped, true)
-	return d, nil
+	if !d.isCall {
+		return d, nil
+	}
+	isInUse, err := w.term.isFlockFileInUse(w.lineCtx, w.job)
+	if isInUse && err == nil {
+		w.logFlockWait(d.run)
+		d = decision{delay: pollInterval}
+	}
+	return d, err
+}
+
+// logFlockWait logs once for each due time that a run waits for its flock file. It leaves out the short wait after every takeover.
+func (w *worker) logFlockWait(next once.Run) {
+	if !w.flockWaitLogged.Equal(next.Begin) && time.Since(w.loaded) > pollInterval+maxSpread {
+		w.flockWaitLogged = next.Begin
+		w.scheduler.Inform("%s: waiting, because a run of the previous holder may still use the line's flock file", w.name())
+	}
 }
 
 // checkAccess follows a successful read. It returns an error if the replica may not write the job's record.
