@@ -15,4 +15,12 @@
 //     keys (commit.go). If a comparison fails, start again.
 //
 // An acquire first reads its session linearizably. The reads of steps 1 and 3 then need no round trip: see package caughtup.
+//
+// These corner cases differ from Consul:
+//
+//   - A transaction that frees a key and locks it for another session fails with status 409.
+//   - A key keeps its CreateIndex if one transaction deletes it and sets it again.
+//   - A release succeeds while the storage or a quota is exhausted. If the new value is larger than the old one and does not fit, the
+//     key keeps the old value.
+//   - status/leader returns the address that the client used, or an empty string if there is no leader.
 package consul

@@ -39,4 +39,16 @@
 //     in-flight writes, so no write can appear after the client has checked for it.
 //   - A client logs in after it has received its session, but a session in the cell belongs to the identity that opened it. So
 //     while authentication is enabled, the session is opened in the cell at the first login or write.
+//
+// # Corner cases that differ from ZooKeeper
+//
+//   - pzxid does not change when ephemeral children are deleted with their session, or when children are deleted while the storage
+//     quota is exceeded. cversion and watches still reflect those deletions.
+//   - The response to setData or setACL has numChildren, cversion and pzxid as of just before the write.
+//   - A create with an invalid path whose parent is missing fails with BadArguments, not with NoNode.
+//   - A client whose last zxid is ahead of the node is served once the node has caught up, instead of being disconnected.
+//   - On a session's previous connection, a read succeeds and a write closes the connection. Neither fails with SessionMoved.
+//   - "Node count" and zk_znode_count include one more entry for each znode that has had children. They are 0 without the permission
+//     to read.
+//   - If a node crashes, the renewals by the reads of its last half second can be lost.
 package zookeeper
