@@ -69,12 +69,16 @@ func (s *Summary) CountOverdue(now time.Time) int {
 	return n
 }
 
-// CountPaused returns how many due times since the last run have fallen into the pause. It may evaluate a cron expression a thousand
+// CountPaused returns how many due times since the last run have fallen into a pause. It may evaluate a cron expression a thousand
 // times.
 func (s *Summary) CountPaused(now time.Time) int {
 	if s.Pause == nil {
 		return 0
 	}
+	return s.Pause.skippedEarlier + s.countInLatestPause(now)
+}
+
+func (s *Summary) countInLatestPause(now time.Time) int {
 	from, to := later(s.Pause.From, s.DeclaredSince), now
 	if !s.Paused(now) {
 		to = s.Pause.Until.Add(-time.Nanosecond)

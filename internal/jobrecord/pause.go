@@ -14,6 +14,7 @@ type Pause struct {
 	// Missed is the number of periods without a run between the last run and From.
 	Missed int
 
+	skippedEarlier int // the due times since the last run that earlier pauses have skipped
 	// legacyUntil replaces Until as the period of the [pauseEntry], if it is set.
 	legacyUntil time.Time
 	unknown     unknownFields
@@ -41,7 +42,9 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 		p.Missed += r.Pause.Missed
 	}
 	if r.Paused(now) {
-		p.From, p.unknown = r.Pause.From, r.Pause.unknown
+		p.From, p.skippedEarlier, p.unknown = r.Pause.From, r.Pause.skippedEarlier, r.Pause.unknown
+	} else if s, ok := Summarize(*r); ok {
+		p.skippedEarlier = s.CountPaused(now)
 	}
 	r.Pause = &p
 }
@@ -111,6 +114,7 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 		Run: Run{
 			Period:  Period{end, end},
 			Missed:  p.Missed,
+			Paused:  p.skippedEarlier,
 			Host:    "(paused)",
 			User:    p.User,
 			Started: p.From,
@@ -128,7 +132,7 @@ func (r *Record) setRuns(stored []storedRun) {
 	for _, s := range stored {
 		if s.isPause() {
 			r.Pause = &Pause{From: s.Started, Until: s.End, User: s.User, Reason: s.Reason, Missed: s.Missed, legacyUntil: s.End}
-			r.Pause.unknown = s.unknown
+			r.Pause.skippedEarlier, r.Pause.unknown = max(0, s.Paused), s.unknown
 			if s.Ended != nil && s.Ended.After(s.End) {
 				r.Pause.Until = *s.Ended
 			}
