@@ -8161,7 +8161,8 @@ type Candidate struct {
 	DeadlineMs    uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // remaining wait time; 0 means no timeout
 	Labels        map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Sequence      uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Identity      string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"` // as in LockHolder
+	Identity      string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                     // as in LockHolder
+	OverdueMs     uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"` // the time since the session's last keep-alive if that is half its TTL or more; otherwise 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8271,6 +8272,13 @@ func (x *Candidate) GetIdentity() string {
 		return x.Identity
 	}
 	return ""
+}
+
+func (x *Candidate) GetOverdueMs() uint64 {
+	if x != nil {
+		return x.OverdueMs
+	}
+	return 0
 }
 
 type Leader struct {
@@ -16583,7 +16591,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x10TransferResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x125\n" +
-	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\x9c\x03\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xbb\x03\n" +
 	"\tCandidate\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -16597,7 +16605,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x06labels\x18\t \x03(\v2\x1f.conch.v1.Candidate.LabelsEntryR\x06labels\x12\x1a\n" +
 	"\bsequence\x18\n" +
 	" \x01(\x04R\bsequence\x12\x1a\n" +
-	"\bidentity\x18\v \x01(\tR\bidentity\x1a9\n" +
+	"\bidentity\x18\v \x01(\tR\bidentity\x12\x1d\n" +
+	"\n" +
+	"overdue_ms\x18\f \x01(\x04R\toverdueMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x99\x03\n" +

@@ -7098,6 +7098,11 @@ func (m *Candidate) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OverdueMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OverdueMs))
+		i--
+		dAtA[i] = 0x60
+	}
 	if len(m.Identity) > 0 {
 		i -= len(m.Identity)
 		copy(dAtA[i:], m.Identity)
@@ -17443,6 +17448,9 @@ func (m *Candidate) SizeVT() (n int) {
 	l = len(m.Identity)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.OverdueMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OverdueMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -38756,6 +38764,25 @@ func (m *Candidate) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Identity = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OverdueMs", wireType)
+			}
+			m.OverdueMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OverdueMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -168,6 +168,13 @@ type Session struct {
 	detached          bool        // see Table.Detach
 }
 
+// Heard returns when the session was last renewed.
+func (s *Session) Heard() Time { return max(0, s.Deadline-s.TTL) }
+
+// IsOverdue reports whether no keep-alive has arrived for half the TTL. Healthy clients send three keep-alives per TTL, but the session of
+// a lock handle has no client.
+func (s *Session) IsOverdue(now Time) bool { return !s.Detached() && s.Remaining(now) <= s.TTL/2 }
+
 // ensureReplyCache returns the session's reply cache, allocating it on first use.
 func (s *Session) ensureReplyCache() *replyCache {
 	if s.replies == nil {

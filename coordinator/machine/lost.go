@@ -60,7 +60,7 @@ func (g *grantTables) readLostGrants() (ofLocks, ofElections []*locks.LostGrant,
 }
 
 func describeSession(s *sessions.Session) locks.HolderSession {
-	return locks.HolderSession{Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce, Heard: max(0, s.Deadline-s.TTL), Deadline: s.Deadline}
+	return locks.HolderSession{Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce, Heard: s.Heard(), Deadline: s.Deadline}
 }
 
 // holderSession describes the session of a grant that is ending.

@@ -157,6 +157,9 @@ func (in *queryHandler) encodeCandidate(s machine.WaitingCandidate, see identity
 	if s.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(s.Deadline)
 	}
+	if session, now := in.machine().Sessions().Get(s.ID.Session), in.machine().Now(); session != nil && session.IsOverdue(now) {
+		a.OverdueMs = millis(now - session.Heard())
+	}
 	return a
 }
 
