@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -105,7 +106,22 @@ func matchesAuditFilter(q *api.AuditRequest, e *machine.AuditEvent) bool {
 	case rbac.Identities, rbac.Sessions: // these events also match by the identity that they concern
 		named = named || matchesNameOrPrefix(e.Owner, q.GetName())
 	}
-	return named && matchesNameOrPrefix(e.Identity, q.GetIdentity()) && e.Millis >= q.GetSinceUnixMs()
+	return named && matchesNameOrPrefix(actorOf(e), q.GetIdentity()) && e.Millis >= q.GetSinceUnixMs()
+}
+
+// actorOf returns who has caused an event, as conch audit and the web UI show it.
+func actorOf(e *machine.AuditEvent) string {
+	switch {
+	case e.Identity != "" || e.By != "":
+		return cmp.Or(e.Identity, e.By)
+	case e.Address != "":
+		return "unauthenticated"
+	case e.Node != "":
+		return "node " + e.Node
+	case e.Action == "restore":
+		return "offline"
+	}
+	return "the cell"
 }
 
 // matchesNameOrPrefix reports whether name equals wanted, or starts with wanted if wanted ends with a slash. An empty wanted

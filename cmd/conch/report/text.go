@@ -105,25 +105,18 @@ func classifyCharacters(s string) iter.Seq2[string, bool] {
 }
 
 // Escape makes s safe to print. Characters that are invisible, reverse the text direction or move the cursor are escaped in Go
-// syntax. Escape in any language and emoji sequences are unchanged.
+// syntax. Backslashes, text in any language and emoji sequences are unchanged.
 func Escape(s string) string {
 	if !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return s
 	}
 	var out strings.Builder
-	escaped := false
 	for c, odd := range classifyCharacters(s) {
-		switch {
-		case odd:
+		if odd {
 			q := strconv.QuoteToASCII(c)
-			c, escaped = q[1:len(q)-1], true
-		case c == `\`:
-			c = `\\`
+			c = q[1 : len(q)-1]
 		}
 		_, _ = out.WriteString(c) // writing to a strings.Builder cannot fail
-	}
-	if !escaped {
-		return s
 	}
 	return out.String()
 }
