@@ -48,6 +48,9 @@ func newWebUI(ctx context.Context, c *cellServer) *webui.UI {
 		See:  c.authorizeView, Shows: func(r *http.Request, view string) bool {
 			return c.auth.Allows(c.senderOf(r), permissionsForView(view)...)
 		},
+		Offers: func(r *http.Request, view string) bool {
+			return c.auth.Allows(c.senderOf(r), permissionsForView(view)...) || c.seesPartOf(r, view)
+		},
 		May: c.mayPerformAction, Who: c.viewerIdentity, Context: ctx,
 	})
 }
@@ -82,24 +85,26 @@ func (s *cellServer) visiblePart(c *authn.Caller) *webui.Part {
 // locks or elections may open their views, and sees only those locks and elections. The key browser needs permission to read
 // at least one key.
 func (s *cellServer) authorizeView(r *http.Request, view string) *api.Error {
-	limited := func() bool {
-		held := s.auth.Resolve(s.senderOf(r)).Held
-		switch {
-		case view == webui.KeysView:
-			return held.Some(rbac.ToAll(rbac.Keys, rbac.Read))
-		case view == webui.AuditView, strings.HasPrefix(view, webui.KeyViewPrefix):
-			return false
-		}
-		return s.visiblePart(s.senderOf(r)) != nil &&
-			(held.Some(rbac.ToAll(rbac.Locks, rbac.Observe)) || held.Some(rbac.ToAll(rbac.Elections, rbac.Observe)))
-	}
-	if !limited() {
+	if !s.seesPartOf(r, view) {
 		e := s.auth.Check(r.Context(), s.senderOf(r), permissionsForView(view)...)
-		if e != nil && !limited() { // Check may have caught up with the leader and learned of a new permission
+		if e != nil && !s.seesPartOf(r, view) { // Check may have caught up with the leader and learned of a new permission
 			return e
 		}
 	}
 	return s.admitHTTP(r, clientport.LongLived)
+}
+
+// seesPartOf reports whether the sender of a request may open a view that shows only what the sender may see.
+func (s *cellServer) seesPartOf(r *http.Request, view string) bool {
+	held := s.auth.Resolve(s.senderOf(r)).Held
+	switch {
+	case view == webui.KeysView:
+		return held.Some(rbac.ToAll(rbac.Keys, rbac.Read))
+	case view == webui.AuditView, strings.HasPrefix(view, webui.KeyViewPrefix):
+		return false
+	}
+	return s.visiblePart(s.senderOf(r)) != nil &&
+		(held.Some(rbac.ToAll(rbac.Locks, rbac.Observe)) || held.Some(rbac.ToAll(rbac.Elections, rbac.Observe)))
 }
 
 // permissionsForView lists the permissions that a view of the web UI requires. Sessions have a separate view, because a reader
@@ -131,8 +136,7 @@ func (s *cellServer) viewerIdentity(r *http.Request) string {
 	return ""
 }
 
-// mayPerformAction reports whether the sender of a request may break a lock, hand over an election, pause or run a job, or end a
-// session. It runs on the loop.
+// mayPerformAction reports whether the sender of a request may perform an action. It runs on the loop.
 func (s *cellServer) mayPerformAction(r *http.Request, a webui.Action, name string) bool {
 	m := s.cell.Machine()
 	p := service.PrincipalOf(s.senderOf(r), m.Rights(), int64(m.Now()))
@@ -143,8 +147,12 @@ func (s *cellServer) mayPerformAction(r *http.Request, a webui.Action, name stri
 	switch a {
 	case webui.HandOver:
 		n.Kind = rbac.Elections
-	case webui.RunJob:
+	case webui.AcquireLock:
 		n.Verb = rbac.Acquire
+	case webui.SaveBackup:
+		n = rbac.ToAll(rbac.Snapshots, rbac.Read)
+	case webui.WriteKey:
+		n.Kind, n.Verb = rbac.Keys, rbac.Write
 	case webui.PauseJob:
 		n = rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly(rbac.Runs + name)}
 	case webui.EndSession:

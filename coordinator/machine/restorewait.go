@@ -19,8 +19,8 @@ const restoreReason = "restored from a backup"
 // forceHint ends the error of a plain break that leaves the wait after a restore in place.
 const forceHint = "; the wait follows a restore: if all former holders have stopped, end it with conch locks break --force"
 
-// waitsAfterRestore reports whether a lock is unavailable because a restore has ended its holders.
-func (m *Machine) waitsAfterRestore(n locks.Name) bool {
+// WaitsAfterRestore reports whether a lock is unavailable because a restore has ended its holders.
+func (m *Machine) WaitsAfterRestore(n locks.Name) bool {
 	l := m.locks.Get(n)
 	if l == nil || l.Delayed() == 0 || l.Holders() > 0 {
 		return false
@@ -32,7 +32,7 @@ func (m *Machine) waitsAfterRestore(n locks.Name) bool {
 // tenureEndedByRestore returns the tenure with the given token if the lock waits for it after a restore. The lock's stored
 // record lists all tenures that the restore has ended, of which a semaphore can have several.
 func (m *Machine) tenureEndedByRestore(n locks.Name, token locks.Token) (_ locks.Tenure, ok bool) {
-	if !m.waitsAfterRestore(n) {
+	if !m.WaitsAfterRestore(n) {
 		return locks.Tenure{}, false
 	}
 	stored, _ := m.store.Get(store.Locks, string(n))

@@ -20,9 +20,11 @@ import (
 var embedded embed.FS
 
 // contentSecurityPolicy lets the web UI load from and connect to this node only, and forbids inline scripts and styles, so that
-// names and labels from users cannot become code.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+// names and labels from users cannot become code. The exception is another node's icon, which shows that the node responds. A list of the
+// nodes would reveal their addresses before the login.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' *:*/page/icon.svg; " +
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
 
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8",
@@ -35,10 +37,13 @@ type asset struct {
 	plain, gzipped    []byte
 }
 
-// blankComments empties the comments at the start of a script's lines, which are a quarter of the download. Line numbers do not change.
-// No line within a template literal may start like a comment.
+// scriptFiller matches the comments of a script, which are a quarter of the download, and its indentation. No line within a template
+// literal may start like a comment, and no literal may contain " // ".
+var scriptFiller = regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)|^ +| // .*|/\*\* @type .*?\*/ `)
+
+// blankComments removes what scriptFiller matches. Line numbers do not change.
 func blankComments(script []byte) []byte {
-	return regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)`).ReplaceAllFunc(script, func(comment []byte) []byte {
+	return scriptFiller.ReplaceAllFunc(script, func(comment []byte) []byte {
 		return bytes.Repeat([]byte("\n"), bytes.Count(comment, []byte("\n")))
 	})
 }

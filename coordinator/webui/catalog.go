@@ -187,6 +187,7 @@ func (c *catalog) readLock(name string) (e Entry, text func() string, ok bool) {
 		l.Holding(each)
 		left = maxSearchedClaims
 		l.Waiters(each)
+		t.addStopping(l.Lost())
 		return t.String()
 	}, true
 }
@@ -208,6 +209,7 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 		if l := v.Record.Leader; l != nil {
 			t.addLabels(l.Labels)
 		}
+		t.addStopping(c.lostLeaders(name))
 		v, ok = c.m.Election(v.Name, maxSearchedClaims)
 		if ok {
 			for _, s := range v.Standing {
@@ -249,10 +251,9 @@ func (c *catalog) readSession(name string) (e Entry, text func() string, ok bool
 	}, true
 }
 
-// expiryIfSilent returns a session's deadline in Unix milliseconds if no keep-alive has arrived for more than half its TTL, and
-// 0 otherwise. Healthy clients send three keep-alives per TTL, but the session of a lock handle has no client.
+// expiryIfSilent returns a session's deadline in Unix milliseconds if its keep-alive is overdue, and 0 otherwise.
 func (c *catalog) expiryIfSilent(s *sessions.Session) int64 {
-	if s == nil || s.Detached() || s.Remaining(c.m.Now()) > s.TTL/2 {
+	if s == nil || !s.IsOverdue(c.m.Now()) {
 		return 0
 	}
 	return c.wallMillis(s.Deadline)

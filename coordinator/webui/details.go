@@ -13,8 +13,9 @@ import (
 // lockDetails is the header of a lock's detail view.
 type lockDetails struct {
 	lockRow
-	Found    bool `json:"found"` // the lock has a holder, a stopping holder or a waiter
-	MayBreak bool `json:"may"`   // the viewer may break the lock
+	Found      bool `json:"found"` // the lock has a holder, a stopping holder or a waiter
+	MayBreak   bool `json:"may"`   // the viewer may break the lock
+	MayAcquire bool `json:"mayAcquire,omitempty"`
 
 	FirstWaiter *waiterRow `json:"waiter,omitempty"` // on every page of the queue
 }
@@ -40,7 +41,7 @@ func (p *UI) addLock(f *frame, t *tab) {
 	row, found := c.lockRow(string(name))
 	row.Name = string(name)
 	may := t.mayPerform(BreakLock, string(name))
-	details := lockDetails{lockRow: row, Found: found, MayBreak: may}
+	details := lockDetails{lockRow: row, Found: found, MayBreak: may, MayAcquire: t.mayPerform(AcquireLock, string(name))}
 	f.objects["lock"] = details
 	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
 	f.tables["holders"], f.tables["queue"] = holders, queue

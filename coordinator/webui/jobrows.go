@@ -14,9 +14,10 @@ import (
 
 // jobRow is a job's summary. If the job's record is invalid, only Name, Invalid, Problem and State are set. Times are Unix milliseconds.
 type jobRow struct {
-	Name    string `json:"name"`
-	Invalid bool   `json:"invalid,omitempty"`
-	Problem string `json:"problem,omitempty"`
+	Name     string `json:"name"`
+	Invalid  bool   `json:"invalid,omitempty"`
+	Problem  string `json:"problem,omitempty"`
+	Position string `json:"position,omitempty"` // the file and the line in a named crontab
 
 	EveryMillis int64  `json:"every,omitempty"`
 	AtMillis    *int64 `json:"at,omitempty"`
@@ -60,6 +61,8 @@ type jobRunRow struct {
 	NoOutput    string `json:"noOutput,omitempty"` // for a failure without Stderr in that view: where to find the output
 	// Stopped says who has stopped the run and why; see [jobrecord.DescribeStop]. Only the view of one job has it.
 	Stopped string `json:"stopped,omitempty"`
+	// Unkept is how many earlier attempts of the run's period the record no longer has. Only the view of one job has it.
+	Unkept int `json:"unkept,omitempty"`
 	// RequestedBy is who has requested the run with conch jobs run or the web UI. It is empty for any other run.
 	RequestedBy string `json:"requestedBy,omitempty"`
 }
@@ -72,12 +75,14 @@ type jobReplicaRow struct {
 	LineHash  string `json:"line,omitempty"`
 	LineSince int64  `json:"lineSince"`
 	AllowsRun bool   `json:"allowsRun,omitempty"`
+	Role      string `json:"role,omitempty"`
 }
 
 func jobReplicaTable(replicas []jobrecord.Replica) table {
 	result := table{total: len(replicas)}
 	for i, r := range replicas {
-		result.add(fmt.Sprint(i), jobReplicaRow{r.Host, r.PID, r.Started.UnixMilli(), r.LineHash, r.LineSince.UnixMilli(), r.AllowsRun})
+		row := jobReplicaRow{r.Host, r.PID, r.Started.UnixMilli(), r.LineHash, r.LineSince.UnixMilli(), r.AllowsRun, r.Role}
+		result.add(fmt.Sprint(i), row)
 	}
 	return result
 }
@@ -97,6 +102,7 @@ func newJobRow(j jobindex.Job, now time.Time, periods periodCounts) jobRow {
 	if row.Invalid {
 		return row
 	}
+	row.Position = j.Coverage.Position
 	row.Failing, row.Overdue, row.Skipped = j.IsFailing(j.Running), periods.overdue, periods.paused
 	row.Recent = j.RecentOutcomes(j.Running, periods.overdue, periods.paused)
 	advice := j.Advise(now, j.Running)
@@ -137,8 +143,9 @@ var colourCode = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\(B)`)
 // jobRunTable returns a job's runs and the runs that they have replaced, the newest first. runs may be newer than the job's summary.
 func jobRunTable(runs []jobrecord.Run, j jobindex.Job) (result table) {
 	outputs, hasFailure := 0, false
-	add := func(key string, run *jobrecord.Run, holdsLock bool) {
+	add := func(key string, run *jobrecord.Run, holdsLock bool, unkept int) {
 		row := newJobRunRow(run, holdsLock)
+		row.Unkept = unkept
 		if outputs < maxOutputs && run.Stderr != "" {
 			row.Stderr = colourCode.ReplaceAllString(jobrecord.LastBytes(run.Stderr, jobrecord.MaxOutputBytes), "")
 			outputs++
@@ -151,9 +158,11 @@ func jobRunTable(runs []jobrecord.Run, j jobindex.Job) (result table) {
 		result.total++
 	}
 	for i, run := range slices.Backward(runs) {
-		add(fmt.Sprint(i), &run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
-		for k, earlier := range slices.Backward(jobrecord.EarlierRuns(&run)) {
-			add(fmt.Sprint(i, ".", k), &earlier, false)
+		replaced := jobrecord.EarlierRuns(&run)
+		holdsLock := i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token)
+		add(fmt.Sprint(i), &run, holdsLock, max(0, run.Attempt-1-len(replaced)))
+		for k, earlier := range slices.Backward(replaced) {
+			add(fmt.Sprint(i, ".", k), &earlier, false, 0)
 		}
 	}
 	return result

@@ -41,7 +41,8 @@ const (
 // Limits of a request.
 const (
 	maxRows         = 200
-	maxSearchBytes  = 256
+	maxSearchBytes  = 1 << 10 // the search field takes 200 characters of any script
+	maxHostBytes    = 256
 	maxRequestBytes = 8 << 10
 )
 
@@ -84,8 +85,8 @@ func readRequest(r io.Reader) (q Request, err error) {
 		return q, fmt.Errorf("search is %d bytes long: must be at most %d", len(q.Search), maxSearchBytes)
 	case q.View == "session" && q.session() == 0:
 		return q, fmt.Errorf("invalid session ID %.30q: must be a positive integer", q.Name)
-	case q.View == "host" && (q.Name == "" || len(q.Name) > maxSearchBytes):
-		return q, fmt.Errorf("host name is %d bytes long: must be between 1 and %d", len(q.Name), maxSearchBytes)
+	case q.View == "host" && (q.Name == "" || len(q.Name) > maxHostBytes):
+		return q, fmt.Errorf("host name is %d bytes long: must be between 1 and %d", len(q.Name), maxHostBytes)
 	case q.View == "key":
 		key, err := base64.StdEncoding.DecodeString(q.KeyBase64)
 		if err != nil || len(key) == 0 || len(key) > store.MaxKey {

@@ -59,6 +59,20 @@ func truncateText(s string) string {
 	return s[:end] + "…"
 }
 
+// contact says when a session's client was last heard. It is zero for a lock handle, which has no client.
+type contact struct {
+	Heard  int64 `json:"heard,omitempty"` // the last keep-alive
+	Expiry int64 `json:"ends,omitempty"`  // set only if the client has missed keep-alives
+}
+
+func (c *catalog) contactOf(id sessions.ID) contact {
+	s := c.m.Sessions().Get(id)
+	if s == nil || s.Detached() {
+		return contact{}
+	}
+	return contact{Heard: c.wallMillis(s.Heard()), Expiry: c.expiryIfSilent(s)}
+}
+
 // lockRow is a lock in a list.
 type lockRow struct {
 	Name          string      `json:"name"`
@@ -70,8 +84,7 @@ type lockRow struct {
 	Labels        briefLabels `json:"labels,omitempty"`
 	Token         jsonID      `json:"token,omitempty"`
 	Since         int64       `json:"since,omitempty"`
-	SessionExpiry int64       `json:"ends,omitempty"`    // set only if the holder has missed keep-alives
-	DelayedUntil  int64       `json:"delayed,omitempty"` // end of the lock delay
+	SessionExpiry int64       `json:"ends,omitempty"` // set only if the holder has missed keep-alives
 	Waiting       int         `json:"waiting,omitempty"`
 	FirstQueuedAt int64       `json:"first,omitempty"`   // when the first waiter joined the queue
 	NextHost      string      `json:"next,omitempty"`    // the first waiter's host
@@ -81,6 +94,7 @@ type lockRow struct {
 	Cached        bool        `json:"kept,omitempty"`    // the first holder may cache the lock between uses
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former holder that the lock waits for longest
+	delayRow
 }
 
 func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
@@ -107,7 +121,9 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 		return false
 	})
 	if l.Delayed() != 0 {
-		r.DelayedUntil = c.wallMillis(l.Delayed())
+		record := l.Record()
+		r.delayRow = c.delayRow(record.Delayed, record.Surplus, record.Last.Token)
+		r.FollowsRestore = c.m.WaitsAfterRestore(locks.Name(name))
 	}
 	r.Stopping = c.longestStopping(l.Lost())
 	r.TypicalHold = c.typicalHoldMillis(&r)
@@ -117,24 +133,24 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 
 // holderRow is a holder in the detail view of a lock.
 type holderRow struct {
-	Session       jsonID    `json:"session"`
-	Token         jsonID    `json:"token"`
-	Since         int64     `json:"since"`
-	Queued        int64     `json:"queued"` // when the holder requested the lock
-	Labels        allLabels `json:"labels"`
-	Permits       uint32    `json:"permits,omitempty"`
-	SessionExpiry int64     `json:"ends,omitempty"`
-	HandleExpiry  int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
-	MaxHoldUntil  int64     `json:"until,omitempty"`   // end of the maximum hold time
-	TTL           int64     `json:"ttl"`               // the TTL of the holder's session in milliseconds
-	Delay         int64     `json:"delay,omitempty"`   // lock delay in milliseconds
-	OtherLocks    []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
-	MayBreak      bool      `json:"may"`               // the viewer may break the lock
-	Cached        bool      `json:"kept,omitempty"`    // the holder may cache the lock between uses
-	Value         string    `json:"value,omitempty"`
-	Waits         []waitRow `json:"waits,omitempty"`
+	Session      jsonID    `json:"session"`
+	Token        jsonID    `json:"token"`
+	Since        int64     `json:"since"`
+	Queued       int64     `json:"queued"` // when the holder requested the lock
+	Labels       allLabels `json:"labels"`
+	Permits      uint32    `json:"permits,omitempty"`
+	HandleExpiry int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
+	MaxHoldUntil int64     `json:"until,omitempty"`   // end of the maximum hold time
+	TTL          int64     `json:"ttl"`               // the TTL of the holder's session in milliseconds
+	Delay        int64     `json:"delay,omitempty"`   // lock delay in milliseconds
+	OtherLocks   []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
+	MayBreak     bool      `json:"may"`               // the viewer may break the lock
+	Cached       bool      `json:"kept,omitempty"`    // the holder may cache the lock between uses
+	Value        string    `json:"value,omitempty"`
+	Waits        []waitRow `json:"waits,omitempty"`
 
 	Identity string `json:"identity,omitempty"` // the identity that opened the session
+	contact
 }
 
 // waitRow is a pending claim that a lock's holder is waiting for.
@@ -175,6 +191,7 @@ type waiterRow struct {
 	Labels   allLabels `json:"labels"`
 	Deadline int64     `json:"deadline,omitempty"` // when the waiter times out
 	Identity string    `json:"identity,omitempty"` // the identity that opened the session
+	contact
 
 	Mode       string   `json:"mode,omitempty"` // this field and the next three are set only for a lock
 	Permits    uint32   `json:"permits,omitempty"`
@@ -195,16 +212,16 @@ func (c *catalog) sessionOwner(t *tab, claim *locks.Claim) string {
 
 func (c *catalog) holderRow(h *locks.Claim, item locks.Item) holderRow {
 	r := holderRow{
-		Session:       jsonID(h.ID.Session),
-		Token:         jsonID(h.Token),
-		Since:         h.Since,
-		Queued:        h.Queued,
-		Labels:        allLabels(c.labelsOf(h)),
-		Permits:       item.Permits,
-		SessionExpiry: c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)),
-		Delay:         int64(h.Delay / sessions.Millisecond),
-		Cached:        h.IsCached(),
-		Value:         valueText(h.Value),
+		Session: jsonID(h.ID.Session),
+		Token:   jsonID(h.Token),
+		Since:   h.Since,
+		Queued:  h.Queued,
+		Labels:  allLabels(c.labelsOf(h)),
+		Permits: item.Permits,
+		contact: c.contactOf(h.ID.Session),
+		Delay:   int64(h.Delay / sessions.Millisecond),
+		Cached:  h.IsCached(),
+		Value:   valueText(h.Value),
 	}
 	r.HandleExpiry = c.handleExpiry(h)
 	if s := c.m.Sessions().Get(h.ID.Session); s != nil {
@@ -227,7 +244,7 @@ func (c *catalog) handleExpiry(h *locks.Claim) int64 {
 
 func (c *catalog) waiterRow(t *tab, w *locks.Claim) waiterRow {
 	r := waiterRow{Session: jsonID(w.ID.Session), Sequence: jsonID(w.ID.Sequence), Since: w.Queued, Labels: allLabels(c.labelsOf(w))}
-	r.Identity = c.sessionOwner(t, w)
+	r.Identity, r.contact = c.sessionOwner(t, w), c.contactOf(w.ID.Session)
 	if w.Deadline != 0 {
 		r.Deadline = c.wallMillis(w.Deadline)
 	}
@@ -236,22 +253,23 @@ func (c *catalog) waiterRow(t *tab, w *locks.Claim) waiterRow {
 
 // electionRow is an election in a list.
 type electionRow struct {
-	Name         string      `json:"name"`
-	Term         jsonID      `json:"term"`
-	Session      jsonID      `json:"session,omitempty"` // this field and the next four describe the leader
-	Labels       briefLabels `json:"labels,omitempty"`
-	Token        jsonID      `json:"token,omitempty"`
-	Since        int64       `json:"since,omitempty"`
-	Value        string      `json:"value,omitempty"`
-	LeaderLost   bool        `json:"lost,omitempty"`    // see catalog.hasLostLeader
-	Failure      string      `json:"-"`                 // the cause, if the last leader has reported a failure
-	DelayedUntil int64       `json:"delayed,omitempty"` // end of the lock delay
-	Waiting      int         `json:"waiting,omitempty"`
-	Candidates   []candidate `json:"next,omitempty"` // the first waiting candidates
-	Successor    jsonID      `json:"heir,omitempty"` // the session that leads next because of a transfer or a preemption
-	MayHandOver  bool        `json:"may"`            // the viewer may transfer the leadership
+	Name        string      `json:"name"`
+	Term        jsonID      `json:"term"`
+	Session     jsonID      `json:"session,omitempty"` // this field and the next four describe the leader
+	Labels      briefLabels `json:"labels,omitempty"`
+	Token       jsonID      `json:"token,omitempty"`
+	Since       int64       `json:"since,omitempty"`
+	Value       string      `json:"value,omitempty"`
+	LeaderLost  bool        `json:"lost,omitempty"` // see catalog.hasLostLeader
+	Failure     string      `json:"-"`              // the cause, if the last leader has reported a failure
+	Waiting     int         `json:"waiting,omitempty"`
+	Candidates  []candidate `json:"next,omitempty"` // the first waiting candidates
+	Successor   jsonID      `json:"heir,omitempty"` // the session that leads next because of a transfer or a preemption
+	MayHandOver bool        `json:"may"`            // the viewer may transfer the leadership
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former leader, if it keeps its place
+	contact               // of the leader
+	delayRow
 }
 
 type candidate struct {
@@ -259,6 +277,7 @@ type candidate struct {
 	Labels   briefLabels `json:"labels"`
 	Value    string      `json:"value,omitempty"`
 	Priority int         `json:"priority,omitempty"`
+	contact
 }
 
 // maxCandidates is how many waiting candidates a list shows for each election.
@@ -279,19 +298,21 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	if l := v.Record.Leader; l != nil {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
 			jsonID(v.Record.Token), l.Since, valueText(l.Value)
+		r.contact = c.contactOf(l.Claim.Session)
 	} else {
 		r.Stopping = c.longestStopping(c.lostLeaders(name))
 		r.LeaderLost = c.hasLostLeader(&v.Record)
 		r.Failure, _ = failedterms.ReportedFailure(v.Record.Predecessor())
 		if v.Record.Delayed > c.m.Now() {
-			r.DelayedUntil = c.wallMillis(v.Record.Delayed)
+			r.delayRow = c.delayRow(v.Record.Delayed, v.Record.Surplus, v.Record.Token)
 		}
 		if c.m.Elections().Find(v.Record.Heir) != nil {
 			r.Successor = jsonID(v.Record.Heir.Session)
 		}
 	}
 	for _, s := range v.Standing {
-		r.Candidates = append(r.Candidates, candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority})
+		next := candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, c.contactOf(s.ID.Session)}
+		r.Candidates = append(r.Candidates, next)
 	}
 	return r, true
 }
@@ -308,13 +329,13 @@ func valueText(value string) string {
 type sessionRow struct {
 	ID           jsonID      `json:"id"`
 	Labels       briefLabels `json:"labels"`
-	TTL          int64       `json:"ttl"` // in milliseconds
-	Expiry       int64       `json:"ends,omitempty"`
+	TTL          int64       `json:"ttl"`               // in milliseconds
 	HandleExpiry int64       `json:"expires,omitempty"` // set only for the session of a lock handle
 	OldestClaims []claimRow  `json:"has,omitempty"`     // at most maxListedClaims, the oldest first
 	Claims       int         `json:"claims"`            // number of locks and elections that the session holds or waits for
 	Keys         int         `json:"keys,omitempty"`
 	MayEnd       bool        `json:"may"` // the viewer may end the session
+	contact
 }
 
 type claimRow struct {
@@ -335,7 +356,7 @@ func (c *catalog) sessionRow(name string) (r sessionRow, ok bool) {
 		return r, false
 	}
 	r = sessionRow{
-		ID: jsonID(s.ID), Labels: briefLabels(c.labelsOfSession(s)), TTL: int64(s.TTL / sessions.Millisecond), Expiry: c.expiryIfSilent(s),
+		ID: jsonID(s.ID), Labels: briefLabels(c.labelsOfSession(s)), TTL: int64(s.TTL / sessions.Millisecond), contact: c.contactOf(s.ID),
 		Claims: c.m.Locks().Items(s.ID) + c.m.Elections().Items(s.ID), Keys: c.m.Store().OwnedKeys(uint64(s.ID)),
 	}
 	if s.Detached() {

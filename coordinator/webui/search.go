@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -18,6 +19,12 @@ func (t *searchText) add(s string) {
 func (t *searchText) addLabels(list sessions.Labels) {
 	for _, l := range list {
 		t.add(l.Key + "=" + l.Value)
+	}
+}
+
+func (t *searchText) addStopping(lost []*locks.LostGrant) {
+	for _, g := range lost[:min(len(lost), maxSearchedClaims)] {
+		t.addLabels(g.Labels)
 	}
 }
 

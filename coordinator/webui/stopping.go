@@ -6,10 +6,28 @@ import (
 	"strconv"
 
 	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
 )
 
 // firstStoppingLevel is the feature level from which a holder that loses its grant keeps its place until it has stopped.
 const firstStoppingLevel = 7
+
+// delayRow says why a lock or election stays unavailable after its last holder has gone.
+type delayRow struct {
+	DelayedUntil int64  `json:"delayed,omitempty"`
+	DelayToken   jsonID `json:"delayToken,omitempty"` // the last holder's
+	// LockDelayUntil is set if the wait ends with a minimum hold time, which an operator can end. The lock delay lasts until then.
+	LockDelayUntil int64 `json:"minimumFrom,omitempty"`
+	FollowsRestore bool  `json:"restored,omitempty"` // the wait is for the holders in a backup, and force ends it
+}
+
+func (c *catalog) delayRow(until sessions.Time, surplus sessions.Duration, token locks.Token) delayRow {
+	r := delayRow{DelayedUntil: c.wallMillis(until), DelayToken: jsonID(token)}
+	if surplus > 0 {
+		r.LockDelayUntil = c.wallMillis(until - surplus)
+	}
+	return r
+}
 
 // stoppingRow is a former holder or leader that keeps its place.
 type stoppingRow struct {

@@ -25,6 +25,9 @@ type viewPermissions struct {
 	visiblePartVersion       uint64 // the version of the viewer's Part; 0 if the viewer may see everything
 }
 
+// navigationViews are the views that have a tab in the navigation.
+var navigationViews = []string{"overview", "locks", "elections", "sessions", "cluster", jobsView, KeysView, AuditView}
+
 // Challenge is the WWW-Authenticate header of responses with status 401.
 const Challenge = `Bearer realm="conch"`
 
@@ -81,6 +84,11 @@ func (p *UI) serveStream(w http.ResponseWriter, r *http.Request) {
 			return (q.visiblePart == nil && first.sessions) || (q.visiblePart != nil && q.visiblePart.Sessions.Has(SessionName(id)))
 		},
 		permissionsUnchanged: func() bool { return sees() == first }, sessionsHidden: !first.sessions && q.visiblePart == nil,
+	}
+	for _, view := range navigationViews {
+		if !p.cfg.Offers(r, view) {
+			t.hiddenViews = append(t.hiddenViews, view)
+		}
 	}
 	if t.sessionsHidden {
 		t.lists = slices.DeleteFunc(t.lists, func(u listRef) bool { return u.kind == kindSessions && u.key.hasFilter() })

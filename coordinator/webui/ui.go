@@ -21,11 +21,13 @@ type Action string
 
 // The actions.
 const (
-	BreakLock  Action = "break a lock"
-	EndSession Action = "end a session"
-	HandOver   Action = "hand over an election"
-	PauseJob   Action = "pause or resume a job"
-	RunJob     Action = "request a run of a job"
+	AcquireLock Action = "acquire a lock, as a request for a run of a job does"
+	BreakLock   Action = "break a lock"
+	EndSession  Action = "end a session"
+	HandOver    Action = "hand over an election"
+	PauseJob    Action = "pause or resume a job"
+	SaveBackup  Action = "save a backup"
+	WriteKey    Action = "write a key"
 )
 
 // Config connects the web UI to its node. All fields except Problems, Jobs, FailedTerms, Denials and SpareMemory are required.
@@ -57,6 +59,8 @@ type Config struct {
 	// Shows reports whether the client may still see a view. It is called before each update, and does not count as a denied
 	// request.
 	Shows func(r *http.Request, view string) bool
+	// Offers reports whether See would allow a view. It does not count as a denied request.
+	Offers func(r *http.Request, view string) bool
 	// Part returns the names that a client with restricted permissions may see, or nil if the client may see everything.
 	Part func(r *http.Request) *Part
 	// May reports whether the client may perform an action on the named lock, election, session or job. The web UI hides other
@@ -123,8 +127,9 @@ func (p *UI) ensureCatalog() *catalog {
 // tab is the server's state for one browser tab's stream.
 type tab struct {
 	request              Request
-	identity             string // the viewer's identity
-	sessionsHidden       bool   // the viewer may not see any session
+	identity             string   // the viewer's identity
+	sessionsHidden       bool     // the viewer may not see any session
+	hiddenViews          []string // the views that the viewer may not open
 	lists                []listRef
 	mayPerform           func(a Action, name string) bool
 	maySeeSession        func(sessions.ID) bool // also permits seeing the session's owner

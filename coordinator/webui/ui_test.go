@@ -68,6 +68,7 @@ func newPageHarness(t testing.TB) *pageHarness {
 			return nil
 		},
 		Shows:   func(_ *http.Request, view string) bool { return view != s.hidden.Load() },
+		Offers:  func(*http.Request, string) bool { return true },
 		Who:     func(*http.Request) string { return "ann" },
 		May:     func(_ *http.Request, a Action, name string) bool { return name != "secret" },
 		Context: t.Context(),
@@ -560,7 +561,7 @@ func TestInvalidStreamRequestsAreRejected(t *testing.T) {
 		`{"view":"lock"}`:     "name is empty",
 		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a positive integer",
 		`{"view":"host"}`: "between 1 and 256",
-		`{"view":"locks","search":"` + strings.Repeat("x", 257) + `"}`: "at most 256",
+		`{"view":"locks","search":"` + strings.Repeat("x", 1025) + `"}`: "at most 1024",
 	} {
 		if _, err := readRequest(strings.NewReader(body)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("readRequest(%.40s) returned %v, want an error that contains %q", body, err, says)

@@ -45,6 +45,12 @@ type cellSummary struct {
 	Restricted        bool     `json:"part,omitempty"`       // only the objects that the viewer may see are shown
 	LocksOmitted      bool     `json:"omitted,omitempty"`    // the lists lack some locks without waiters
 	AwaitsStop        bool     `json:"awaitsStop,omitempty"` // an intervention waits for the holder to stop
+
+	HiddenViews []string `json:"hidden,omitempty"` // the views that the viewer may not open
+	// These fields say whether the viewer may run the commands that empty views suggest, and save a backup.
+	MayTryLocks bool `json:"mayTryLocks,omitempty"`
+	MayTryKeys  bool `json:"mayTryKeys,omitempty"`
+	MaySave     bool `json:"maySave,omitempty"`
 }
 
 // Kinds of objects, in the order of the catalog's collections.
@@ -139,8 +145,11 @@ func (p *UI) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool) {
 	case jobsView:
 		t.jobs.addTo(f)
 		f.objects["mayPause"] = q.Name != "" && t.mayPerform(PauseJob, q.Name)
-		f.objects["mayRun"] = q.Name != "" && t.mayPerform(RunJob, q.Name)
+		f.objects["mayRun"] = q.Name != "" && t.mayPerform(AcquireLock, q.Name)
 		f.objects["mayStop"] = q.Name != "" && t.mayPerform(BreakLock, q.Name)
+		if q.Name != "" && (q.visiblePart == nil || q.visiblePart.Locks.Has(q.Name)) {
+			p.addLock(f, t)
+		}
 	case KeysView, AuditView: // the browser reads their rows through the JSON API
 	default:
 		f.tables[q.View] = p.visibleRows(t, t.lists[0], q.First, q.Rows, q.Reverse)
@@ -184,6 +193,10 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		SessionsHidden: t.sessionsHidden,
 		LocksOmitted:   c.locks.overflowed,
 		AwaitsStop:     c.m.Level() >= firstStoppingLevel,
+		HiddenViews:    t.hiddenViews,
+		MayTryLocks:    t.mayPerform(AcquireLock, "hello") && t.mayPerform(AcquireLock, "report"),
+		MayTryKeys:     t.mayPerform(WriteKey, "config/limit"),
+		MaySave:        t.mayPerform(SaveBackup, ""),
 	}
 	f.FailureTolerance, f.QuorumLoss = warnings.FailureTolerance(s), adviceCell(s).QuorumLoss()
 	for _, n := range s.GetNodes() {

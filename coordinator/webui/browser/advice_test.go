@@ -53,9 +53,9 @@ func TestPageAdvisesAsCLIDoes(t *testing.T) {
 		tab := w.openTab(0, "#/jobs", desktop)
 		w.runSteps(
 			click(tab, "td a", "import"), w.showsAdviceOf(tab, "run is in progress on .* stop it", "jobs", "status", "import"),
-			click(tab, "button.primary", "Stop run…"), submitDialog(tab, "hangs"), waitForText(tab, "Run stopped."),
+			click(tab, "button.primary", "Stop run…"), submitDialog(tab, "hangs"), waitForText(tab, "The run has lost its lock."),
 		)
-		w.runSteps(w.conch("once", "run", "import", "--", "true"), waitForNoText(tab, "Run stopped."))
+		w.runSteps(w.conch("once", "run", "import", "--", "true"), waitForNoText(tab, "The run has lost its lock."))
 	})
 	w.run("Run now needs a replica that takes requests", func(w *uiHarness) {
 		w.startReplica("# conch: closed\n0 0 1 1 * true\nCONCH_ALLOW_RUN=true\n# conch: open\n0 0 1 1 * true\n")

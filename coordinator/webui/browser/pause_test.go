@@ -47,7 +47,7 @@ func TestPauseAndResumeNeedPermissionAndAreAudited(t *testing.T) {
 		visitView(tab, "#/jobs"), waitForRows(tab, "a/<img.*,__proto__,constructor"),
 		run("z", "true"), waitForRows(tab, "a/<img.*,__proto__,constructor,z"), // This update omits the unchanged rows.
 		followLink(tab, hostileJob), waitForText(tab, "Resume…"), clickElement(tab, ".summary button"),
-		clickElement(tab, "dialog .primary"), waitForText(tab, "Pause… Job resumed."), waitUntil(tab, "!document.querySelector('img')"),
+		clickElement(tab, "dialog .primary"), waitForText(tab, "Job resumed."), waitUntil(tab, "!document.querySelector('img')"),
 		visitView(tab, "#/audit"), waitForText(tab, "<b> (for 2h)"), waitForText(tab, "resume"), waitForText(tab, "once/"+hostileJob),
 		pauseWithoutButton("z"), visitView(tab, "#/job/z"), waitForText(tab, "by admin: éé"),
 	)

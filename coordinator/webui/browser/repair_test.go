@@ -153,7 +153,7 @@ func TestOnCallUserGoesFromMessageToRepair(t *testing.T) {
 	s.runSteps(
 		clickButton(tab, "Stop run…"), waitForText(tab, "No retry follows"), pressKeys(tab, "Tab", "h", "u", "n", "g"),
 		clickButton(tab, "Stop run"), waitForText(tab, "lost (broken by an operator)"), waitForText(tab, "Requested by people/ann"),
-		waitUntil(tab, `/^by people\/ann.*: hung$/.test(document.querySelector('[data-label="stopped"]')?.innerText)`),
+		waitUntil(tab, `/^by people\/ann: hung$/.test(document.querySelector('[data-label="stopped"]')?.innerText)`),
 		waitUntil(tab, `document.querySelector('[aria-label="Runs"]').innerText.includes('succeeded')`), // the period's earlier run
 		waitForText(tab, "Replicas 1 live"),
 	)

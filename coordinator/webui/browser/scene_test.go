@@ -256,6 +256,7 @@ func (s *demoCluster) serveUI() string {
 		Part:    func(*http.Request) *webui.Part { return nil },
 		See:     func(*http.Request, string) *api.Error { return nil },
 		Shows:   func(*http.Request, string) bool { return true },
+		Offers:  func(*http.Request, string) bool { return true },
 		May:     func(*http.Request, webui.Action, string) bool { return true },
 		Who:     func(*http.Request) string { return "ann" }, Context: s.t.Context(),
 	}).Register(mux)

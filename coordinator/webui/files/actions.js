@@ -1,30 +1,24 @@
 // What people do to what is another's. Each action is confirmed in a dialog that says what will happen. The
 // node decides, and the page shows what it has decided.
 
-/** @import { Action, Holder, Question, View } from './types.js' */
-import { ask } from './ask.js';
+/** @import { Action, Contact, Holder, Question, View } from './types.js' */
+import { call, maxReasonBytes } from './call.js';
+import { lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { otherLocks } from './links.js';
 import { belongings } from './lists.js';
-import { authorization } from './login.js';
-import { reportOutcome } from './outcome.js';
+import { forgetOutcome, reportOutcome } from './outcome.js';
 import { pauseQuestion } from './pause.js';
 import { conch, copyable } from './shell.js';
+import { wasEndedBy } from './tenures.js';
 import { transferQuestion } from './transfer.js';
 import { command, count, host, lasting, moment } from './words.js';
 
-/** The longest reason that the node accepts. */
-export const maxReasonBytes = 256;
-
-/**
- * Calls a method of the contract as the person at this tab.
- * @param {string} method
- * @param {object} request
- */
-export const call = async (method, request) => ask(`conch.v1.Conch/${method}`, request, await authorization());
-
 /** @param {string} method @param {object} request @returns {Question['send']} */
 const sender = (method, request) => (reason, by) => call(method, { ...request, reason, by });
+
+/** @param {View} v @param {Contact} [row] the view's present row, because the dialog's own is as old as the dialog */
+const keepAliveFact = (v, row) => (row?.heard ? [['Keep-alive', lastHeard(v, row)]] : []);
 
 /** Warns of the writes of a former holder. @param {string} who @param {string} state */
 const lateWrites = (who, state) => `If ${who} is ${state}, it may keep writing. Only a resource that checks the fencing token rejects those writes.`;
@@ -56,7 +50,7 @@ function brokenMessage(h, at, v) {
 function forceQuestion({ kind, name, holder: h }, v) {
   const who = host(h.labels, h.session), delay = h.until - h.deadline, isLock = kind === 'lock';
   return {
-    verb: 'Hand over now', title: html`Hand over ${kind} <span class="code">${name}</span> now?`,
+    verb: 'Hand over now', subject: name, title: html`Hand over ${kind} <span class="code">${name}</span> now?`,
     facts: [['Stopping', who], ['Last heard', `${lasting(v.now - h.heard)} ago`], ['Fencing token', html`<span class="code">${h.token}</span>`]],
     happens: [
       html`<b>The ${kind} passes on ${delay > 0 ? `in ${lasting(delay)}` : 'immediately'}</b>, although ${who} has not confirmed its stop. Do this only if ${who} is down.`,
@@ -70,6 +64,23 @@ function forceQuestion({ kind, name, holder: h }, v) {
   };
 }
 
+/** Returns the dialog that ends a minimum hold time, or the wait after a restore. @param {Action & { does: 'shorten' }} a @param {View} v @returns {Question} */
+function shortenQuestion({ kind, name, delay: { delayed = 0, delayToken: token, minimumFrom = 0, restored } }, v) {
+  const wait = restored ? 'wait after the restore' : 'minimum hold time', isLock = kind === 'lock', rest = minimumFrom - v.now;
+  return {
+    verb: restored ? 'Hand over now' : isLock ? 'Break lock' : 'End the wait', subject: name, title: html`End the ${wait} of <span class="code">${name}</span>?`,
+    facts: [['Remaining', lasting(delayed - v.now)], ['Fencing token', html`<span class="code">${token}</span>`]],
+    happens: [
+      html`<b>The ${kind} passes on ${rest > 0 ? `in ${lasting(rest)}, after its lock delay` : 'immediately'}.</b>`,
+      restored ? lateWrites('a holder from before the restore', 'still running') : 'Work that the minimum hold time keeps from being repeated can start again.',
+    ],
+    reasonNote: 'recorded in the audit log',
+    shell: conch(v, isLock ? 'locks break' : 'elections resign', name, `--token ${token} ${restored ? '--force ' : ''}--reason "…"`),
+    send: sender(isLock ? 'BreakLock' : 'Resign', { name, [restored ? 'forceToken' : 'token']: token }),
+    done: () => `The ${wait} of token ${token} has been ended.`, stale: `The ${wait} has already ended.`,
+  };
+}
+
 /**
  * What is asked for an action. `who` may have changed until it is done, and `seen` says how that is noticed.
  * @param {Action} a @param {View} v @param {boolean} isForced the person has ticked the box of `forceLabel`
@@ -79,15 +90,17 @@ function question(a, v, isForced) {
   const awaitsStop = !!v.picture.cell?.awaitsStop, waits = awaitsStop && !isForced, forceFlag = isForced ? '--force ' : '';
   if (a.does === 'pause') return pauseQuestion(a, v);
   if (a.does === 'ask') return a.question(v);
+  if (a.does === 'shorten') return shortenQuestion(a, v);
   if (a.does === 'force') return forceQuestion(a, v);
-  if (a.does === 'transfer') return transferQuestion(a, v);
+  if (a.does === 'transfer') return transferQuestion(a, v, isForced);
   if (a.does === 'break') {
     const h = a.holder, who = host(h.labels, h.session), when = waits ? `when ${who} confirms its stop, or within ${lasting(longestStop(h, v))}`
       : h.delay ? `in ${lasting(h.delay)}` : 'immediately';
     return {
-      verb: 'Break lock', title: html`Break lock <span class="code">${a.name}</span>?`,
+      verb: 'Break lock', subject: a.name, title: html`Break lock <span class="code">${a.name}</span>?`,
       facts: [
         ['Holder', who + (command(h.labels) ? `, ${command(h.labels)}` : '')], ['Held for', `${lasting(v.now - h.since)}, since ${moment(h.since, v.now)}`],
+        ...keepAliveFact(v, v.picture.tables.holders?.rows.get(h.token)),
         ['Fencing token', html`<span class="code">${h.token}</span>. The lock is broken only if it still has this token.`],
       ],
       happens: [
@@ -100,12 +113,14 @@ function question(a, v, isForced) {
       shell: conch(v, 'locks break', a.name, `--token ${h.token} ${forceFlag}--reason "…"`),
       send: sender('BreakLock', { name: a.name, [isForced ? 'forceToken' : 'token']: h.token }), done: (later) => brokenMessage(h, v.now, later),
       stale: `The lock was not broken: ${who} no longer holds it with this token.`,
+      wasDone: () => wasEndedBy('LockHistory', a.name, h.token, 'broken'),
     };
   }
   const s = a.session, who = host(s.labels, s.id), mayWait = !!s.claims && awaitsStop;
   return {
-    verb: 'End session', title: html`End session <span class="code">${s.id}</span>?`,
-    facts: [['Host', host(s.labels) || 'unknown'], ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
+    verb: 'End session', subject: s.id, title: html`End session <span class="code">${s.id}</span>?`,
+    facts: [['Host', host(s.labels) || 'unknown'], ...keepAliveFact(v, v.picture.session ?? v.picture.tables.sessions?.rows.get(s.id)),
+      ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
     happens: [
       html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
       'The client is notified and receives your reason.',
@@ -118,14 +133,30 @@ function question(a, v, isForced) {
   };
 }
 
-/** Who acts, as the history tells it. @param {View} v */
-function by(v) {
-  const page = `the page of ${v.picture.cell?.node}`, all = `${v.picture.cell?.who}, on ${page}`;
-  return v.picture.cell?.who && new TextEncoder().encode(all).length <= 128 ? all : page;
-}
+/** Who acts, unless the node knows the person's identity. @param {View} v */
+const by = ({ picture: { cell } }) => (cell?.who && cell.who !== 'anonymous' ? '' : `the web UI on ${cell?.node}`);
 
 /** Codes that say that something has changed since the dialog was opened. */
 const changed = ['TOKEN_MISMATCH', 'SESSION_NOT_FOUND', 'NOT_FOUND', 'NOT_LEADER'];
+
+/** @typedef {Error & { code?: string }} Failure */
+
+/**
+ * Sends the request of a dialog. If an earlier request has had no answer, that request may be the change that makes this one fail.
+ * @param {Question} q @param {string} reason @param {string} source @param {boolean} isRepeated
+ */
+function send(q, reason, source, isRepeated) {
+  return q.send(reason, source).catch(async (/** @type {Failure} */ e) => {
+    if (!isRepeated || !changed.includes(e.code ?? '') || !await q.wasDone?.()) throw e;
+  });
+}
+
+/** @param {Question} q @param {Failure} failure */
+function explainFailure(q, { code, message }) {
+  const stale = changed.includes(code ?? ''), isUndecided = !code || code === 'UNKNOWN_OUTCOME';
+  const unknown = `${code ? 'The result is unknown' : 'No response from the node'}. The action may have succeeded: check before you retry. (${message})`;
+  return { stale, isUndecided, error: stale ? q.stale : isUndecided ? unknown : message };
+}
 
 /** Who holds a lock now. @param {Action} a @param {View} v */
 function instead(a, v) {
@@ -150,6 +181,8 @@ export class Dialog {
   stale = false;
   sending = false;
   isForced = false;
+  /** A request of this dialog has had no answer, and may have taken effect. */
+  isUndecided = false;
 
   /** @param {() => void} redraw */
   constructor(redraw) {
@@ -166,7 +199,7 @@ export class Dialog {
 
   /** @param {Action} action */
   open(action) {
-    Object.assign(this, { action, error: '', stale: false, sending: false, isForced: false });
+    Object.assign(this, { action, error: '', stale: false, sending: false, isForced: false, isUndecided: false });
     this.redraw();
     this.field.value = '';
     this.element.showModal();
@@ -199,20 +232,21 @@ export class Dialog {
   async act(v) {
     if (!this.action || this.sending || this.stale) return;
     const reason = this.field.value.trim(), q = question(this.action, v, this.isForced), action = this.action;
-    this.error = reason || q.isReversible ? excess(reason) : 'Enter a reason.';
-    if (this.error) this.field.focus();
-    else {
+    const reasonError = reason || q.isReversible ? excess(reason) : 'Enter a reason.';
+    this.error = q.obstacle || reasonError;
+    if (!q.obstacle && reasonError) this.field.focus();
+    if (!this.error) {
       this.sending = true;
       this.redraw();
       try {
-        const result = await q.send(reason, by(v));
+        const result = await send(q, reason, by(v), this.isUndecided);
         if (this.action === action) this.close();
-        reportOutcome(v.route, (later) => q.done(later, result));
+        if (q.done) reportOutcome(v.route, `${q.verb} (${q.subject}): the cluster has accepted the request.`, (later) => q.done?.(later, result) ?? '');
+        else forgetOutcome();
       } catch (e) {
-        const { code, message } = /** @type {Error & { code?: string }} */ (e), stale = changed.includes(code ?? '');
-        const error = stale ? q.stale : code ? message : `No response from the node. The action may have succeeded: check before you retry. (${message})`;
-        if (this.action === action) Object.assign(this, { stale, error, sending: false });
-        else reportOutcome(v.route, () => `${q.verb}: ${error}`);
+        const failure = explainFailure(q, /** @type {Failure} */ (e));
+        if (this.action === action) Object.assign(this, failure, { sending: false, isUndecided: this.isUndecided || failure.isUndecided });
+        else reportOutcome(v.route, `${q.verb} (${q.subject}): ${failure.error}`);
       }
     }
     this.redraw();

@@ -1,39 +1,23 @@
 // The audit log, newest first, with the filters of conch audit.
 
 /** @import { AuditEvent, Column, View } from './types.js' */
-import { call } from './actions.js';
+import { call } from './call.js';
 import { pageRows, readPageBefore } from './auditpages.js';
 import { html, nothing } from './html.js';
 import { electionLink, lockLink } from './links.js';
 import { Query, addressWith, filterField, filterForm, pageLinks } from './query.js';
 import { commands, conch, quoted } from './shell.js';
 import { steadyTable } from './table.js';
-import { count, date, moment } from './words.js';
+import { count, date, moment, parseSince, timestamp } from './words.js';
 
 /** @typedef {{ name: string, identity: string, since: string }} Filters */
-
-/** @type {Record<string, number>} */
-const unitMillis = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-
-/**
- * Parses a duration that counts back from now, or a timestamp. A timestamp without a zone is local time.
- * @param {string} since
- * @param {number} now
- * @returns {number} Unix milliseconds; 0 for no limit, and NaN if the text is invalid
- */
-function parseSince(since, now) {
-  if (/^(\d+[smhd])+$/.test(since)) return Math.max(0, [...since.matchAll(/(\d+)(\w)/g)].reduce((t, [, n, unit]) => t - Number(n) * unitMillis[unit], Math.round(now)));
-  if (/^\d{4}-\d\d-\d\d$/.test(since)) return Date.parse(`${since}T00:00`);
-  if (/^\d{4}-\d\d-\d\d[ T]\d\d:/.test(since)) return Date.parse(since.replace(' ', 'T'));
-  return since ? NaN : 0;
-}
 
 /** Renders the authenticated identity. The name that the client reported is not verified, and is marked as such. @param {AuditEvent} e */
 function actor(e) {
   if (e.identity) return html`<span class="code" title=${e.credential ? `access token ${e.credential}` : nothing}>${e.identity}</span>`;
   if (e.by) return html`<bdi>${e.by}</bdi> <span class="quiet">(unverified)</span>`;
   if (e.address) return html`<span class="quiet">unauthenticated</span>`;
-  return e.node ? `node ${e.node}` : e.action === 'restore' ? 'offline' : 'cluster';
+  return e.node ? `node ${e.node}` : e.action === 'restore' ? 'offline' : 'the cell';
 }
 
 /** @param {AuditEvent} e */
@@ -74,9 +58,10 @@ function droppedNote(events) {
   return dropped ? html`<p class="none amber">The audit log reached its size limit and dropped ${count(dropped)} ${dropped === 1 ? 'event' : 'events'} in this range.</p>` : nothing;
 }
 
-/** @param {View} v @param {Filters} filters */
-function exportCommand(v, filters) {
-  const flags = Object.entries(filters).filter(([, value]) => value).map(([flag, value]) => `--${flag} ${quoted(value)} `);
+/** The command states a timestamp in UTC, because the shell may be in another zone. @param {View} v @param {Filters} filters @param {number} sinceUnixMs */
+function exportCommand(v, filters, sinceUnixMs) {
+  const since = timestamp.test(filters.since) ? new Date(sinceUnixMs).toISOString().replace('.000', '') : filters.since;
+  const flags = Object.entries({ ...filters, since }).filter(([, value]) => value).map(([flag, value]) => `--${flag} ${quoted(value)} `);
   return commands(v, [['Export these events', conch(v, 'audit', '', `${flags.join('')}-o json`)]]);
 }
 
@@ -99,7 +84,7 @@ function eventList(v, filters, sinceUnixMs) {
       : html`<p class="none">${Object.values(filters).some(Boolean) ? 'No events match the filters.' : 'No events.'}</p>`}
     ${events.length && !filters.name && !filters.identity && !filters.since ? droppedNote(page.result) : nothing}
     ${pageLinks({ first: pageAddress(''), current: pageAddress(before), next }, ['Newest', 'Newer', 'Older'])}
-    ${exportCommand(v, filters)}`;
+    ${exportCommand(v, filters, sinceUnixMs)}`;
 }
 
 /** @param {View} v */

@@ -1,5 +1,5 @@
 // What the page does without a leader, and without its node: it keeps what it has and, if the node does not come back,
-// opens itself at another one. Scripts may connect to this node alone, so that is a step to another address.
+// opens itself at another one. Scripts may connect to this node alone, so that is a step to another address, whose icon has just loaded.
 
 /** @import { Connection, Picture, Time } from './types.js' */
 import { html, nothing } from './html.js';
@@ -9,6 +9,7 @@ import { moment, sentence } from './words.js';
 /** How long the node has to come back. */
 const patience = 6000;
 
+let isLost = false;
 let stays = false; // somebody wants to keep the old picture
 
 /** Whether this page was opened at the address that the node has for clients, and others have theirs. @param {string} endpoint */
@@ -17,12 +18,35 @@ const direct = (endpoint) => endpoint.replace('localhost:', '127.0.0.1:') === lo
 /** @param {string} endpoint */
 const at = (endpoint) => `${location.protocol}//${endpoint}${location.pathname}${location.hash}`;
 
+/** How often the other nodes are tried while the connection is lost. */
+const probeInterval = 1000;
+
+/** When the icon of each other node has last loaded. @type {Map<string, number>} */
+const responded = new Map();
+let probed = -Infinity;
+
+/** Tries the other nodes, if that is due. @param {string[]} others @param {(endpoint: string) => void} onResponse */
+function probe(others, onResponse) {
+  if (performance.now() < probed + probeInterval / 2) return;
+  probed = performance.now();
+  for (const endpoint of others) {
+    const icon = new Image();
+    icon.onload = () => {
+      responded.set(endpoint, performance.now());
+      onResponse(endpoint);
+    };
+    icon.src = `${location.protocol}//${endpoint}/page/icon.svg?${Date.now()}`;
+    setTimeout(() => icon.removeAttribute('src'), 2 * probeInterval); // A frozen node would use up the browser's connections.
+  }
+}
+
 /**
  * What stands above the views when something is not as usual.
  * @param {{ picture: Picture, connection: Connection, since: number, now: Time }} page
  */
 export function banner({ picture, connection, since, now }) {
   const c = picture.cell;
+  isLost = connection.state === 'lost';
   if (connection.state === 'live') {
     stays = false;
     if (!c || c.leader) return nothing;
@@ -33,13 +57,15 @@ export function banner({ picture, connection, since, now }) {
   if (connection.state !== 'lost' || !c) {
     return connection.state === 'lost' ? html`<p class="banner" role="alert"><b class="red">The node is unavailable.</b> ${connection.message} Retrying…</p>` : nothing;
   }
-  const others = c.others ?? [], left = Math.ceil((since + patience - performance.now()) / 1000), goes = !stays && others.length > 0 && direct(c.endpoint);
-  if (goes && left <= 0) {
+  const left = Math.ceil((since + patience - performance.now()) / 1000), mayGo = () => !stays && direct(c.endpoint);
+  probe(c.others ?? [], (endpoint) => {
+    if (left > 0 || !mayGo() || !isLost) return;
     stays = true; // once; the way back leads to this picture
     logout(); // Log out at the other node cannot reach the login that is stored for this address.
-    location.assign(at(others[Math.floor(Math.random() * others.length)]));
-  }
+    location.assign(at(endpoint));
+  });
+  const others = (c.others ?? []).filter((o) => performance.now() - (responded.get(o) ?? -Infinity) < 3 * probeInterval);
   return html`<p class="banner" role="alert"><b class="red">Connection to ${c.node} lost.</b> Showing data from ${moment(picture.now, now)}. ${connection.message}</p>
-    <p class="banner">${goes ? html`Switching to another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay on this node</button>` : 'Retrying…'}
-      ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)} @click=${logout}>${o}</a> `)}` : nothing}</p>`;
+    <p class="banner">${mayGo() && others.length ? html`Switching to another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay on this node</button>` : 'Retrying…'}
+      ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)} @click=${logout}>${o}</a> `)}` : c.others?.length ? 'No other node has responded.' : nothing}</p>`;
 }

@@ -38,7 +38,7 @@ export function decodeUTF8(bytes, truncated = false) {
 export const asText = (bytes, truncated) => (bytes.includes('\0') ? undefined : decodeUTF8(bytes, truncated));
 
 /** Escapes backslashes and invisible characters. @param {string} s */
-const escapeText = (s) => (readable(s) === s ? s.replaceAll('\\', '\\\\') : readable(s));
+const escapeText = (s) => readable(s.replaceAll('\\', '\\\\'));
 
 /**
  * Returns a key as it appears on screen and in addresses. Backslashes, invisible characters and invalid UTF-8 are escaped as in Go.

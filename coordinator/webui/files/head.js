@@ -20,6 +20,9 @@ export function hue(name) {
   return 140 + 30 * ([...name].reduce((sum, c) => (31 * sum + c.charCodeAt(0)) % 1009, 0) % 7);
 }
 
+/** What the header says if the node refuses a view, by the status. @type {Record<number, string>} */
+const refusals = { 401: 'logged out', 403: 'access denied' };
+
 /** Shows how many jobs need attention. @param {View} v */
 function jobBadge({ picture: { jobProblems: problems } }) {
   if (!problems?.count) return nothing;
@@ -31,13 +34,13 @@ function jobBadge({ picture: { jobProblems: problems } }) {
 export function header(v, connection, logout) {
   const c = v.picture.cell, shown = lists[v.route.view] ?? v.route.view;
   const beside = /** @type {Record<string, unknown>} */ (c ? { locks: count(c.locks), elections: count(c.elections), sessions: c.sessions < 0 ? '' : count(c.sessions), cluster: `${c.up}/${c.voters}` } : {});
-  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'loading' : 'live') : connection.state === 'opening' ? 'connecting' : connection.status === 401 ? 'logged out' : 'disconnected';
+  const state = connection.state === 'live' ? (!c?.leader ? 'no leader' : c.reading ? 'loading' : 'live') : connection.state === 'opening' ? 'connecting' : connection.state === 'lost' ? 'disconnected' : refusals[connection.status] ?? 'rejected';
   if (c) document.documentElement.style.setProperty('--hue', String(hue(c.cluster)));
   return html`<header>
     <span id="where"><b id="cluster" title="Cluster name">${c?.cluster || 'conch'}</b>${cells(v)}</span>
-    <nav aria-label="Views">${views.map((name) => html`
-      <a href=${address({ view: name, search: v.route.search })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} ${
-  name === 'jobs' ? jobBadge(v) : html`<span>${beside[name]}</span>`}</a>`)}</nav>
+    <nav aria-label="Views">${views.filter((name) => !c?.hidden?.includes(name)).map((name) => html`
+      <a href=${address({ view: name })} aria-current=${name === shown ? 'page' : nothing}>${names[name]} ${
+  name === 'jobs' ? jobBadge(v) : html`<span>${v.route.search && name !== shown && name !== 'cluster' ? '' : beside[name]}</span>`}</a>`)}</nav>
     ${field(v)}
     ${c && c.rights !== 'on' ? html`<a id="rights" class="amber" href=${address({ view: 'cluster' })}>${c.rights === 'off' ? 'auth disabled' : 'auth dry run'}</a>` : nothing}
     ${c?.who ? html`<span id="who">${c.who} <button class="button" @click=${logout}>Log out</button></span>` : nothing}

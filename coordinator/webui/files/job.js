@@ -3,13 +3,14 @@
 /** @import { Column, Job, JobReplica, JobRun, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { durationOf, durationPlot, stateMark, stateOf, strip } from './jobmarks.js';
-import { interval, missedPeriods, nextAttempt, notice, pauseState, relative, schedule, skippedByPause } from './jobparts.js';
+import { missedPeriods, nextAttempt, notice, pauseState, schedule, skippedByPause } from './jobparts.js';
 import { requestStatus, runQuestion, stopQuestion } from './jobrun.js';
 import { hostLink, lockLink } from './links.js';
-import { title } from './lock.js';
+import { isBlocked, jobLockState, title } from './lock.js';
 import { commands, conch } from './shell.js';
 import { table } from './table.js';
-import { count, moment, sentence, took, withLocalTimes } from './words.js';
+import { ended, operator } from './tenures.js';
+import { count, interval, moment, relative, sentence, took, withLocalTimes } from './words.js';
 
 /** @param {View} v @param {JobRun} run */
 function duration(v, run) {
@@ -20,6 +21,14 @@ function duration(v, run) {
 /** @param {JobRun} run */
 const attempt = ({ attempt: n = 0, attempts }) => (attempts ? `${n} of ${attempts}` : n > 1 && n);
 
+/** @param {JobRun} run */
+const attemptAndGap = (run) => (run.unkept ? `${attempt(run)} (${count(run.unkept)} earlier not kept)` : attempt(run));
+
+/** Counts the periods without a run that precede a run. @param {JobRun} run */
+function gapBefore({ missed, paused }) {
+  return [missed && `${count(missed)} missed`, paused && `${count(paused)} skipped by a pause`].filter(Boolean).join(', ');
+}
+
 /** @type {(v: View) => Column<JobRun>[]} */
 const columns = (v) => [
   { head: 'Started', show: (r) => moment(r.started, v.now) },
@@ -27,14 +36,10 @@ const columns = (v) => [
   { head: 'Host', class: 'sub wrap', show: (r) => hostLink(r.host) },
   { head: 'Duration', class: 'right low', label: 'took', show: (r) => duration(v, r) },
   { head: 'Due', class: 'right quiet rest', show: (r) => moment(r.due, v.now) },
-  { head: 'Attempt', optional: true, class: 'right full', label: 'attempt', show: attempt },
+  { head: 'Attempt', optional: true, class: 'right full', label: 'attempt', show: attemptAndGap },
   { head: 'Requested by', optional: true, class: 'full wrap', label: 'requested by', show: (r) => r.requestedBy },
   { head: 'Stopped', optional: true, class: 'full wrap', label: 'stopped', show: (r) => r.stopped },
-  {
-    head: 'Missed before', optional: true, class: 'right full', label: 'missed before', mark: () => 'amber',
-    show: (r) => r.missed && count(r.missed),
-  },
-  { head: 'Paused before', optional: true, class: 'right full', label: 'paused before', show: (r) => r.paused && count(r.paused) },
+  { head: 'Earlier periods', optional: true, class: 'full wrap', label: 'earlier periods:', mark: (r) => (r.missed ? 'amber' : ''), show: gapBefore },
 ];
 
 /** @param {View} v @param {Job} job */
@@ -56,6 +61,7 @@ function facts(v, job) {
 /** @type {(v: View) => Column<JobReplica>[]} */
 const replicaColumns = (v) => [
   { head: 'Host', class: 'wrap', show: (r) => hostLink(r.host) },
+  { head: 'Role', optional: true, class: 'sub', show: (r) => r.role },
   { head: 'PID', class: 'right quiet top', label: 'pid', show: (r) => r.pid },
   { head: 'Started', class: 'right full', label: 'started', show: (r) => moment(r.started, v.now) },
   { head: 'Line hash', class: 'full', label: 'line hash', show: (r) => html`<code>${r.line}</code>` },
@@ -71,13 +77,35 @@ function replicaList(v) {
     ${table(v, 'Replicas', replicaColumns(v), list, replicas.keys)}`;
 }
 
-/** Renders the output that the first and the last failed attempt have kept. @param {View} v @param {JobRun[]} runs */
-function keptOutput(v, runs) {
-  return runs.filter((r) => r.stderr).reverse().map(({ stderr = '', started, result }, i, all) => {
-    const heading = all.length === 1 ? 'Output' : `Output of the ${i === 0 ? 'first' : 'last'} failure`;
-    return html`<h2>${heading} <small>${result}, started ${moment(started, v.now)}</small></h2>
-      <div class="value" role="region" aria-label=${heading} tabindex="0">${stderr.trimEnd()}</div>`;
-  });
+/**
+ * Renders the output that failed attempts have kept, each at its end. An output may be older than the job's present failure.
+ * @param {View} v @param {Job} job @param {JobRun[]} runs the newest first
+ */
+function keptOutput(v, job, runs) {
+  const newest = runs.findIndex((r) => r.failed), success = runs.findIndex((r, i) => i > newest && r.result === 'succeeded');
+  /** @param {JobRun} run @param {number} i */
+  const subject = (run, i) => {
+    if (!job.failing || run.due !== runs[newest]?.due || (success >= 0 && i > success)) return 'an earlier failure';
+    return i === newest ? 'the last failure' : 'the first failure';
+  };
+  return runs.map((run, i) => {
+    const heading = `Output of ${subject(run, i)}`;
+    return run.stderr ? html`<h2>${heading} <small>${run.result}, started ${moment(run.started, v.now)}${run.host ? ` on ${run.host}` : ''}</small></h2>
+      <div class="value tail" role="region" aria-label=${heading} tabindex="0"><div>${run.stderr.trimEnd()}</div></div>` : nothing;
+  }).reverse();
+}
+
+/** Whether the record lacks the cause of a loss, or who has stopped the run. Only a live replica records those. @param {JobRun} run */
+const isUnexplained = (run) => run.result.startsWith('lost') && !run.stopped && !/expired|restored|not started/.test(run.result);
+
+/** @type {OnDemandView['needsHistory']} */
+export const needsHistory = ({ tables }) => [...tables.runs?.rows.values() ?? []].some(isUnexplained);
+
+/** Adds what the history of the job's lock knows about a stopped run. @param {View} v @param {JobRun} run @returns {JobRun} */
+function explained(v, run) {
+  const t = isUnexplained(run) && v.history.tenures.find((x) => x.token === run.token && ['broken', 'ended'].includes(ended(x)));
+  if (!t) return run;
+  return { ...run, result: 'lost (broken by an operator)', stopped: [`by ${operator(t) || 'an operator'}`, t.reason].filter(Boolean).join(': ') };
 }
 
 /** Says how and where the latest failure ended, and where its output is. @param {View} v @param {JobRun[]} runs */
@@ -121,7 +149,7 @@ function buttons(v, job) {
   const pause = () => v.ask({ does: 'pause', job, hours: 0 });
   const stop = () => running && v.ask({ does: 'ask', question: (current) => stopQuestion(current, job, running) });
   return html`<span class="buttons">${mayRun && job.cron && !runObstacle(v, job) ? html`<button class="button ${job.problem && !running ? 'primary' : ''}"
-    ?disabled=${!!running || requestStatus(v, job)?.isPending} @click=${run}>Run now…</button>` : nothing}
+    ?disabled=${!!running || isBlocked(v) || requestStatus(v, job)?.isPending} @click=${run}>Run now…</button>` : nothing}
     ${mayPause ? html`<button class="button" @click=${pause}>${job.pause ? 'Resume' : 'Pause'}…</button>` : nothing}
     ${mayStop && running?.token ? html`<button class="button ${job.shouldStop ? 'primary' : ''}" @click=${stop}>Stop run…</button>` : nothing}</span>`;
 }
@@ -146,20 +174,20 @@ export function draw(v) {
   if (!job) return html`${title(v)}${v.picture.jobsNotice ? notice(v) : html`<p class="answer">No job has this name.</p>`}`;
   const problem = job.problem ? problemBanner(v, job) : nothing;
   if (job.invalid) return html`${title(v)}${problem}<p>The job cannot run until its key <code>once/${name}</code> is deleted.</p>`;
-  const list = [...runs.rows.values()], request = requestStatus(v, job), obstacle = runObstacle(v, job);
+  const list = [...runs.rows.values()].map((run) => explained(v, run)), request = requestStatus(v, job), obstacle = runObstacle(v, job);
   const mayHaveUnlistedReplica = !job.deserted && !replicas?.total;
-  return html`${title(v)}
+  return html`${title(v, job.position)}
     <p class="act summary"><span class=${stateOf(job).colour}>${stateMark(job)}${stateOf(job).word}</span>
       ${job.recent ? strip(job.recent) : nothing}${buttons(v, job)}
-      <span role="status" class=${!v.told && request?.isWarning ? 'amber' : ''}>${v.told || request?.text}</span></p>
-    ${problem}${missingPermissions(v, job)}${obstacle ? html`<p class="act quiet">${obstacle}</p>` : nothing}
-    ${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, list)}
-    ${job.problem ? rerun(v, job) : nothing}${facts(v, job)}${replicaList(v)}${durationPlot(v, list)}
+      <span role="status" class=${request?.isWarning ? 'amber' : ''}>${request?.text}</span></p>
+    ${problem}${jobLockState(v)}${missingPermissions(v, job)}${obstacle ? html`<p class="act quiet">${obstacle}</p>` : nothing}
+    ${job.failing ? lastFailure(v, list) : nothing}${keptOutput(v, job, list)}
+    ${job.problem && v.picture.mayRun ? rerun(v, job) : nothing}${facts(v, job)}${replicaList(v)}${durationPlot(v, list)}
     <h2>Runs <small>newest first</small></h2>
     ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
     ['Show the runs', conch(v, 'jobs status', name)],
-    !!job.cron && (!obstacle || mayHaveUnlistedReplica) && ['Run the job now', conch(v, 'jobs run', name)],
-    job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)],
+    !!job.cron && !!v.picture.mayRun && (!obstacle || mayHaveUnlistedReplica) && ['Run the job now', conch(v, 'jobs run', name)],
+    !!v.picture.mayPause && (job.pause ? ['Resume the job', conch(v, 'jobs resume', name)] : ['Pause the job', conch(v, 'jobs pause', name)]),
   ])}`;
 }

@@ -2,10 +2,7 @@
 
 /** @import { Job, View } from './types.js' */
 import { html, nothing } from './html.js';
-import { count, lasting, moment, sentence } from './words.js';
-
-/** A length of time without a trailing zero, such as 24h. @param {number} ms */
-export const interval = (ms) => lasting(ms).replace(/ 0+\w$/, '');
+import { count, interval, lasting, moment, sentence } from './words.js';
 
 const dayMillis = 864e5;
 
@@ -42,9 +39,6 @@ export function pauseState(v, { pause }) {
   if (!pause) return '';
   return pause.until ? `paused until ${moment(pause.until, v.now)}` : 'paused';
 }
-
-/** Says how far away a time is, such as "in 5m". @param {View} v @param {number} at */
-export const relative = (v, at) => (at > v.now ? `in ${lasting(at - v.now)}` : `${lasting(v.now - at)} ago`);
 
 /** Counts missed periods as conch jobs ls does. @param {Job} job */
 export const missedPeriods = ({ missed = 0, overdue = 0 }) => missed + overdue;

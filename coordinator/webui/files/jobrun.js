@@ -1,9 +1,10 @@
 // Running a job now, and stopping its run. As in the CLI, a request is a short hold of the job's lock, which the replicas watch.
 
 /** @import { Job, JobRun, Question, View } from './types.js' */
-import { call } from './actions.js';
+import { call } from './call.js';
 import { html } from './html.js';
 import { conch, quoted } from './shell.js';
+import { wasEndedBy } from './tenures.js';
 import { lasting, moment } from './words.js';
 
 /** How long after a request its run may start; see RequestTTL in cmd/conch/run. */
@@ -41,7 +42,7 @@ function explainRejection(error) {
 /** Returns the dialog that requests a run. @param {View} v @param {Job} job @returns {Question} */
 export function runQuestion(v, { name, last, pause }) {
   return {
-    verb: 'Run job', title: html`Run job <span class="code">${name}</span> now?`,
+    verb: 'Run job', subject: name, title: html`Run job <span class="code">${name}</span> now?`,
     isReversible: true, reasonNote: 'optional, recorded in the lock’s history',
     facts: [['Last run', last ? `${last.result}, started ${moment(last.started, v.now)}` : 'none']],
     happens: [
@@ -51,25 +52,27 @@ export function runQuestion(v, { name, last, pause }) {
     shell: conch(v, 'jobs run', name),
     send: (reason) => requestRun(name, { once: 'request', user: userOf(v), ...(reason && { reason }) })
       .catch(explainRejection),
-    done: () => '', stale: 'The job was not started, because the request took too long. Try again.',
+    stale: 'The job was not started, because the request took too long. Try again.',
   };
 }
 
 /** Returns the dialog that stops a run. @param {View} v @param {Job} job @param {JobRun} run @returns {Question} */
 export function stopQuestion(v, { name, pause }, { host, started, token }) {
   return {
-    verb: 'Stop run', title: html`Stop the run of <span class="code">${name}</span>?`,
+    verb: 'Stop run', subject: name, title: html`Stop the run of <span class="code">${name}</span>?`,
     facts: [['Host', host || 'unknown'], ['Running for', lasting(v.now - started)]],
     happens: [
       html`<b>The run loses its lock, and counts as failed.</b> Its command receives SIGTERM, then SIGKILL after 5s by default.`,
-      pause ? 'No retry follows while the job is paused.' : html`<b>A job with retries starts again.</b> To prevent that, pause the job first.`,
+      pause ? 'No retry follows, also after the pause.' : html`<b>A job with retries starts again.</b> To prevent that, pause the job first.`,
     ],
     shell: conch(v, 'locks break', name, `--token ${quoted(token ?? '')} --reason stopped`),
     send: (reason, by) => call('BreakLock', { name, token, reason, by }),
-    done({ picture }) {
-      const last = picture.tables.jobs?.rows.get(name)?.last;
-      return last?.token === token && last?.result !== 'running' ? 'Run stopped.' : '';
+    done({ picture: { tables } }) {
+      if (tables.stopping?.rows.has(token ?? '')) return `Waiting for ${host || 'the host'} to confirm that the run has stopped.`;
+      const last = tables.jobs?.rows.get(name)?.last;
+      return last?.token === token && last?.result !== 'running' ? 'The run has lost its lock.' : '';
     },
+    wasDone: () => wasEndedBy('LockHistory', name, token, 'broken'),
     stale: 'The run has already ended.',
   };
 }

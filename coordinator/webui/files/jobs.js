@@ -3,12 +3,12 @@
 /** @import { Column, Job, OnDemandView, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { legend, stateMark, stateOf, strip } from './jobmarks.js';
-import { missedPeriods, nextAttempt, notice, pauseState, relative, schedule, skippedByPause } from './jobparts.js';
+import { missedPeriods, nextAttempt, notice, pauseState, schedule, skippedByPause } from './jobparts.js';
 import { hostLink, jobLink } from './links.js';
 import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { live, pages } from './table.js';
-import { count, moment, withLocalTimes } from './words.js';
+import { count, moment, relative, withLocalTimes } from './words.js';
 
 const filterLabels = {
   all: 'All', attention: 'Needs attention', failed: 'Failed', late: 'Overdue', invalid: 'Invalid', paused: 'Paused',
@@ -31,7 +31,7 @@ const time = (v, at) => at && html`<span title=${moment(at, v.now)}>${relative(v
 function details(v, job) {
   const reason = job.pause?.reason ? `: ${job.pause.reason}` : '';
   const retry = job.retry && `next attempt ${nextAttempt(v, job.retry)}`;
-  return [withLocalTimes(job.problem ?? '', v.now), retry, pauseState(v, job) + reason, skippedByPause(job)].filter(Boolean).join('; ');
+  return [job.position, withLocalTimes(job.problem ?? '', v.now), retry, pauseState(v, job) + reason, skippedByPause(job)].filter(Boolean).join('; ');
 }
 
 /** @type {(v: View) => Column<Job>[]} */
@@ -58,9 +58,9 @@ export function draw(v) {
   const { jobs } = v.picture.tables, title = html`<h1 class="hidden">Jobs</h1>`;
   const list = [...jobs?.rows.values() ?? []], empty = v.route.search || v.route.state ? 'No matches in this view.' : 'No jobs.';
   const example = list.length ? ['Show the runs of a job', conch(v, 'jobs status', list[0].name)]
-    : ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')];
+    : !!v.picture.cell?.mayTryLocks && ['Run a job once a day', conch(v, 'once', 'report', '--every 24h -- date')];
   return html`${title}${notice(v)}<div class="toolbar">${filters(v)}${legend(list)}</div>
-    ${live(v, 'jobs', 'Jobs', columns(v), 'jobs')}${pages(v, 'jobs')}
+    ${live(v, 'jobs', 'Jobs', columns(v), { kind: 'jobs', news: (j) => (j.problem ? j.state : '') })}${pages(v, 'jobs')}
     ${list.length || !jobs || v.picture.jobsNotice ? nothing : html`<p class="none">${empty}</p>`}
     ${commands(v, [example, ['Check all jobs', conch(v, 'jobs ls', '', '--check')]])}`;
 }

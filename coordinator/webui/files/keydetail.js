@@ -2,7 +2,7 @@
 // the value.
 
 /** @import { Column, KeySummary, KeyValue, KeyVersion, RangeResponse, Route, Table, View } from './types.js' */
-import { call } from './actions.js';
+import { call } from './call.js';
 import { asText, hexDump, toArray, unescapeKey } from './bytes.js';
 import { html, nothing } from './html.js';
 import { breadcrumbs, folderOf, listAddress, preview } from './keyparts.js';

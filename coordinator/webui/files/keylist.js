@@ -2,7 +2,7 @@
 
 /** @import { Column, KeyValue, RangeResponse, Route, View } from './types.js' */
 /** @import { KeyRange } from './keyranges.js' */
-import { call } from './actions.js';
+import { call } from './call.js';
 import { escapeKey, prefixEnd, unescapeKey } from './bytes.js';
 import { html, nothing } from './html.js';
 import { breadcrumbs, folderOf, listAddress, maxPreviewBytes, preview } from './keyparts.js';
@@ -146,5 +146,5 @@ export function draw(v) {
     ${entries?.length === 0 ? html`<p class="none">${first ? 'No more keys.' : prefix ? 'No keys have this prefix.' : 'No keys.'}</p>` : nothing}
     ${pageLinks({ first: listAddress(prefix), current, next: next && listAddress(prefix, next) }, ['First', 'Previous', 'Next'])}
     ${restricted ? html`<p class="none quiet">Only the keys that you have permission to read are listed.</p>` : nothing}
-    ${entries?.length === 0 && !prefix && !restricted ? commands(v, [['Create a key', conch(v, 'kv put', 'config/limit', '12')]]) : nothing}`;
+    ${entries?.length === 0 && !prefix && v.picture.cell?.mayTryKeys ? commands(v, [['Create a key', conch(v, 'kv put', 'config/limit', '12')]]) : nothing}`;
 }

@@ -1,6 +1,6 @@
 // The key ranges that the viewer may read. The node denies a range read that exceeds them, so the key browser reads each separately.
 
-import { call } from './actions.js';
+import { call } from './call.js';
 import { prefixEnd, unescapeKey } from './bytes.js';
 
 /** @typedef {{ from: string, to: string }} KeyRange Half-open, in byte strings. An empty `to` means no upper limit. */

@@ -1,6 +1,7 @@
 // The views that are lists: locks, elections, sessions and nodes.
 
-/** @import { Column, Election, Has, KeyLock, Lock, Node, Session, ShardGroup, View } from './types.js' */
+/** @import { Column, Contact, Election, Has, KeyLock, Lock, Node, Session, ShardGroup, View } from './types.js' */
+import { contactColour, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { unguarded } from './head.js';
 import { electionLink, hostLink, lockLink, owner, sessionLink } from './links.js';
@@ -8,6 +9,7 @@ import { address } from './route.js';
 import { commands, conch } from './shell.js';
 import { awaited } from './stopping.js';
 import { live, pages } from './table.js';
+import { askTransfer } from './transfer.js';
 import { bytes, command, count, date, lasting, took } from './words.js';
 
 /** @param {View} v @param {Lock} l */
@@ -16,10 +18,13 @@ export const heldVeryLong = (v, l) => (l.long && v.now > l.long ? 'amber' : '');
 /** @param {Lock} l */
 export const mode = (l) => (l.capacity ? `${l.used ?? 0} of ${l.capacity} permits` : l.mode);
 
+/** Marks a client that has missed keep-alives. @param {Contact} c */
+const overdue = (c) => (c.ends ? html` <b class="amber">(keep-alive overdue)</b>` : nothing);
+
 /** Who holds a lock. @param {View} v @param {Lock} l */
 export function holders(v, l) {
   if (!l.holders) return html`<b class="amber">none${awaited(v, l)}</b>`;
-  return html`${owner(v, l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
+  return html`${owner(v, l)}${overdue(l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
 }
 
 /** @param {View} v @returns {Record<string, Column<Lock>>} */
@@ -49,9 +54,16 @@ export function mostAwaited(v) {
     : live(v, 'locks', 'Most contended locks', [c.name, c.host, c.since, c.waiting, c.first]);
 }
 
+/** Links to the matches of a search in the other lists. @param {View} v */
+function matchesElsewhere({ route: { view, search }, picture: { cell } }) {
+  const others = /** @type {const} */ (['locks', 'elections', 'sessions']).filter((other) => search && other !== view && (cell?.[other] ?? 0) > 0);
+  return others.length ? html`<p class="none">Also matching: ${others.map((other, i) => html`${i ? ', ' : ''}<a href=${address({ view: other, search })}>${
+    count(cell?.[other] ?? 0)} ${cell?.[other] === 1 ? other.slice(0, -1) : other}</a>`)}</p>` : nothing;
+}
+
 /** @param {View} v @param {keyof import('./types.js').Rows} name */
-const whole = (v, name) => (v.picture.tables[name]?.total === 0
-  ? none(v, v.route.search ? 'No matches in this view.' : `No active ${name}.`) : pages(v, name));
+const whole = (v, name) => html`${v.picture.tables[name]?.total === 0
+  ? none(v, v.route.search ? 'No matches in this view.' : `No active ${name}.`) : pages(v, name)}${matchesElsewhere(v)}`;
 
 /** @param {View} v @returns {Column<KeyLock>[]} */
 const ofKeyLock = (v) => [
@@ -77,7 +89,7 @@ export const lockTable = (v) => live(v, 'locks', 'Locks', Object.values(ofLock(v
 export const locks = (v) => html`<h1 class="hidden">Locks</h1>${lockTable(v)}${whole(v, 'locks')}${keyLocks(v)}`;
 
 /** @param {View} v @param {Election} e */
-const leader = (v, e) => (e.session ? owner(v, e)
+const leader = (v, e) => (e.session ? html`${owner(v, e)}${overdue(e)}`
   : html`<b class=${e.lost ? 'amber' : 'quiet'}>none${awaited(v, e)}</b>`);
 
 /** @param {View} v @returns {Record<string, Column<Election>>} */
@@ -90,12 +102,12 @@ const ofElection = (v) => ({
   token: { head: 'Token', class: 'right quiet rest spare', show: (e) => e.token },
   next: {
     head: 'Candidates', class: 'full wrap', label: 'candidates',
-    show: (e) => e.next && html`${e.next.map((c, i) => html`${i ? ', ' : ''}${owner(v, c)}`)}${(e.waiting ?? 0) > e.next.length ? ', …' : ''}`,
+    show: (e) => e.next && html`${e.next.map((c, i) => html`${i ? ', ' : ''}${owner(v, c)}${overdue(c)}`)}${(e.waiting ?? 0) > e.next.length ? ', …' : ''}`,
   },
   act: {
     head: html`<span class="hidden">Action</span>`, class: 'rest',
     show: (e) => (v.acts && e.may && e.session && e.next?.length
-      ? html`<button class="do" @click=${() => e.next && v.ask({ does: 'transfer', election: e, candidates: e.next, chosen: e.next[0] })}
+      ? html`<button class="do" @click=${() => e.next && askTransfer(v, e, e.next)}
         aria-label="Transfer the leadership of ${e.name}">Transfer…</button>` : nothing),
   },
 });
@@ -148,8 +160,8 @@ export function sessionTable(v) {
     { head: 'Team', optional: true, class: 'rest wrap', show: (s) => s.labels?.team },
     { head: 'Activity', class: 'sub wrap', show: (s) => belongings(s) },
     {
-      head: 'Keep-alive', order: 'urgent', class: 'low', mark: (s) => (s.ends ? 'amber' : 'quiet'),
-      show: (s) => (s.expires ? `handle, expires in ${lasting(s.expires - v.now)}` : s.ends ? `expires in ${lasting(s.ends - v.now)}` : 'on time'),
+      head: 'Keep-alive', order: 'urgent', class: 'full wrap', mark: contactColour,
+      show: (s) => (s.expires ? `handle, expires in ${lasting(s.expires - v.now)}` : lastHeard(v, s)),
     },
     {
       head: html`<span class="hidden">Action</span>`, class: 'rest',
@@ -215,7 +227,7 @@ export function cluster(v) {
       <dt>Failure tolerance</dt><dd>${c.quorumLoss ? html`<b class="red">Quorum is lost</b>` : tolerance} (${c.up} of ${c.voters} up)</dd>
     </dl>
     ${c.part ? nothing : commands(v, [
-    ['Run a health check', conch(v, 'status', '', '--check')], ['Save a backup', conch(v, 'snapshot save', 'backup.snap')],
-    ['Show the audit log', conch(v, 'audit')],
+    ['Run a health check', conch(v, 'status', '', '--check')], !!c.maySave && ['Save a backup', conch(v, 'snapshot save', 'backup.snap')],
+    !c.hidden?.includes('audit') && ['Show the audit log', conch(v, 'audit')],
   ])}`;
 }

@@ -1,14 +1,15 @@
 // The page of a lock: who has it, whether that is normal, who is next, and how earlier ones ended.
 
 /** @import { Column, Holder, LockFact, Tenure, View, Wait, Waiter } from './types.js' */
+import { contactColour, contactColumn, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { otherLocks, owner, sessionLink } from './links.js';
 import { heldVeryLong, holders, mode } from './lists.js';
 import { address, lists, originOf } from './route.js';
 import { commands, conch } from './shell.js';
-import { awaitedSentence, stoppingTable } from './stopping.js';
+import { awaitedSentence, delayButton, stoppingTable } from './stopping.js';
 import { live, pages, table } from './table.js';
-import { colour, ended, from, to } from './tenures.js';
+import { colour, ended, from, operator, to } from './tenures.js';
 import { timeline } from './timeline.js';
 import { command, count, host, lasting, moment, took } from './words.js';
 
@@ -24,9 +25,6 @@ const person = (v) => [
   { head: 'PID', optional: true, class: 'code rest spare', show: (x) => x.labels?.pid },
   { head: 'Session', class: 'code rest', show: (x) => sessionLink(v, x.session) },
 ];
-
-/** Who ended a tenure: the authenticated identity, and the name that its client reported. @param {Tenure} t */
-const operator = (t) => [...new Set([t.byIdentity, t.by])].filter(Boolean).join(' as ');
 
 /** How the last tenure ended, of a lock that is free. @param {View} v */
 function lastEnd(v) {
@@ -60,10 +58,10 @@ function labelList(h) {
   return labels.length ? labels.map(([key, value]) => html`<code><bdi>${key}</bdi>=<bdi>${value}</bdi></code> `) : nothing;
 }
 
-/** Whether a holder is alive, or when it loses the lock. @param {View} v @param {Holder} h */
+/** When a holder was last heard, or when it loses the lock. @param {View} v @param {Holder} h */
 function liveness(v, h) {
   if (h.expires) return `handle, expires in ${lasting(h.expires - v.now)}`;
-  return h.ends ? `keep-alive overdue, expires in ${lasting(h.ends - v.now)}` : 'active';
+  return lastHeard(v, h);
 }
 
 /** @param {View} v @param {LockFact} l */
@@ -89,6 +87,20 @@ function held(v, l) {
     ${v.acts && !l.may ? html`<p class="quiet">Breaking this lock requires the break permission on its name.</p>` : nothing}` : nothing;
 }
 
+/** Says when the holder of the job's lock was last heard, or what keeps the lock from passing on. @param {View} v */
+export function jobLockState(v) {
+  const l = v.picture.lock, [holder] = v.picture.tables.holders?.rows.values() ?? [];
+  if (l?.name !== v.route.name) return nothing;
+  if (holder?.heard) {
+    return html`<p class="act">The job’s lock is held by ${owner(v, holder)}: <span class=${contactColour(holder)}>${lastHeard(v, holder)}</span></p>`;
+  }
+  return isBlocked(v) ? html`<p class="answer">The job cannot run, because its lock is not free.${awaitedSentence(v, l)}</p>
+    ${delayButton(v, 'lock', l)}${stoppingTable(v, 'lock', l)}` : nothing;
+}
+
+/** Whether the view's lock waits for a former holder or a delay. @param {View} v */
+export const isBlocked = ({ picture: { lock } }) => !!(lock?.stopping || lock?.delayed);
+
 /** What a waiter has requested. @type {Column<Waiter>[]} */
 const request = [
   { head: 'Mode', class: 'full', label: 'mode', show: (w) => (w.permits ? `${count(w.permits)} ${w.permits === 1 ? 'permit' : 'permits'}` : w.mode) },
@@ -101,7 +113,7 @@ export function queue(v, terms) {
   const [first, ...others] = /** @type {Column<Waiter>[]} */ (person(v));
   /** @type {Column<Waiter>[]} */
   const columns = [
-    { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others, ...terms,
+    { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others, ...terms, contactColumn(v),
     { head: 'Wait time', class: 'right top', show: (w) => lasting(v.now - w.since) },
     { head: 'Times out', optional: true, class: 'quiet sub', label: 'times out', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
   ];
@@ -154,11 +166,10 @@ export function title(v, note) {
 export function lock(v) {
   const l = v.picture.lock, { name } = v.route;
   if (l?.name !== name) return title(v);
-  return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}
-    <p class="answer" role="status">${v.told}</p>
+  return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}${delayButton(v, 'lock', l)}
     ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting ? html`<h2>Queue</h2>${queue(v, request)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
     ${commands(v, [
     ['Watch this lock', conch(v, 'locks watch', name)], ['Show the history', conch(v, 'locks history', name)],
-    !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],
+    !!l.mayAcquire && !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],
   ])}`;
 }

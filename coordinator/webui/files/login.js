@@ -166,7 +166,7 @@ function accounts(redraw) {
 
 /**
  * Asks who is there.
- * @param {string} why what the node said
+ * @param {string} why why the node has rejected the credential; empty without one
  * @param {() => void} then is called after each attempt
  * @param {() => void} redraw
  */
@@ -176,7 +176,7 @@ export const loginForm = (why, then, redraw) => html`
     enter(/** @type {HTMLFormElement} */ (e.target), then);
   }}>
     <h1>Log in to Conch</h1>
-    <p role="alert">${wrong || why}</p>
+    <p role="alert" class=${wrong || why ? 'red' : ''}>${wrong || why || 'This view requires authentication.'}</p>
     ${accounts(redraw)}
     <label for="identity">User name (leave empty for an access token)</label>
     <input id="identity" name="identity" autocomplete="username" autocapitalize="none" spellcheck="false" maxlength="256">
@@ -185,3 +185,13 @@ export const loginForm = (why, then, redraw) => html`
     <button class="button">Log in</button>
     <p class="quiet">You stay logged in for up to 12 hours, in this tab only.</p>
   </form>`;
+
+/** The form that has been given the focus. @type {Element | null} */
+let focusedForm = null;
+
+/** Moves the focus to a login form that has just appeared. */
+export function focusLogin() {
+  const form = document.querySelector('.login');
+  if (form !== focusedForm) form?.querySelector('input')?.focus();
+  focusedForm = form;
+}

@@ -9,7 +9,7 @@
 //   links.js, shell.js   names as links, and in commands to copy
 //   login.js     who is at this tab, by a password or token, or by account.js with the account at a provider
 //   secret.js    finds the token in what was pasted
-//   actions.js   the dialog that confirms an action, and the request by ask.js; transfer.js, pause.js and jobrun.js have further actions
+//   actions.js   the dialog that confirms an action, and the request by call.js; transfer.js, pause.js and jobrun.js have further actions
 //   outcome.js   the message about the last action
 //   away.js      what happens when the node is gone
 //   html.js      templates, whose text is made safe to look at by text.js
@@ -17,18 +17,19 @@
 //   keys.js      the keyboard
 
 /** @import { Connection, Picture, Tenure, View } from './types.js' */
-import { Dialog, call } from './actions.js';
+import { Dialog } from './actions.js';
 import { reason } from './ask.js';
 import { banner } from './away.js';
+import { call } from './call.js';
 import { election, host, session } from './details.js';
 import { header, names, unguarded } from './head.js';
 import { keys, singleKeys } from './keys.js';
 import { cluster, elections, locks, sessions } from './lists.js';
 import { html, nothing, render } from './html.js';
 import { lock } from './lock.js';
-import { comeBack, loggedIn, loginForm, logout, logoutNotice, renew } from './login.js';
+import { comeBack, focusLogin, loggedIn, loginForm, logout, logoutNotice, renew } from './login.js';
 import { loadView, onDemandView } from './ondemand.js';
-import { forgetOutcome, outcomeText } from './outcome.js';
+import { forgetOutcome, outcomeMessage } from './outcome.js';
 import { overview } from './overview.js';
 import { address, cell, lists, originOf, rememberList, route } from './route.js';
 import { fill, settle } from './search.js';
@@ -60,14 +61,10 @@ const dialog = new Dialog(draw);
 /** The time of the node; it stands still while nothing is heard of it. */
 const now = () => picture.now + (connection.state === 'live' ? performance.now() - picture.at : 0);
 
-function view() {
-  const c = picture.cell;
-  /** @type {View} */
-  const v = {
-    route: current, picture, now: now(), acts: connection.state === 'live' && !!c?.leader, ask: (a) => dialog.open(a), told: '', history, redraw: draw,
-  };
-  return { ...v, told: outcomeText(v) };
-}
+/** @returns {View} */
+const view = () => ({
+  route: current, picture, now: now(), acts: connection.state === 'live' && !!picture.cell?.leader, ask: (a) => dialog.open(a), history, redraw: draw,
+});
 
 /** Follows what the address says. */
 async function open() {
@@ -90,15 +87,15 @@ async function open() {
 
 /** Asks for the history of the lock or election on the screen when it has changed hands. */
 async function remember() {
-  const { view, name } = current, shown = view === 'lock' ? picture.lock : view === 'election' ? picture.election : undefined;
-  if (shown?.name !== name) return;
+  const { view, name } = current, shown = view === 'election' ? picture.election : picture.lock;
+  if (shown?.name !== name || view === 'job' && !onDemandView(view)?.needsHistory?.(picture)) return;
   // A lock that is free may have been held between two pictures.
   const of = [view, name, shown.token ?? picture.revision, ...picture.tables.holders?.keys ?? []].join('\n');
   if (history.of === of || history.name === name && performance.now() - asked < 2000) return; // the next event asks again
   asked = performance.now();
   history = { ...history, name, of };
   try {
-    const answer = /** @type {{ tenures?: Tenure[], nextPage?: string }} */ (await call(view === 'lock' ? 'LockHistory' : 'ElectionHistory', { name, limit: 40 }));
+    const answer = /** @type {{ tenures?: Tenure[], nextPage?: string }} */ (await call(view === 'election' ? 'ElectionHistory' : 'LockHistory', { name, limit: 40 }));
     if (history.of === of) history = { name, of, tenures: answer.tenures ?? [], hasOlder: !!answer.nextPage, failed: '' };
   } catch (e) {
     const isFinal = /** @type {{ code?: string }} */ (e).code?.endsWith('NOT_FOUND'); // After any other error, the next event asks again.
@@ -135,11 +132,12 @@ function draw() {
   const v = view(), c = picture.cell;
   document.title = `${readable(current.name) || names[current.view]} · ${c?.cluster || 'conch'}${cell && ` ${readable(cell)}`}`;
   render(html`${header(v, connection, leave)}${banner({ picture, connection, since, now: now() })}${logoutNotice()}
-    <main tabindex="-1" class=${connection.state === 'live' ? '' : 'old'}>${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${c?.omitted
+    <main tabindex="-1" class=${['live', 'refused'].includes(connection.state) ? '' : 'old'}>${outcomeMessage(v)}${c?.exposed && current.view !== 'cluster' ? unguarded(v) : nothing}${c?.omitted
       ? html`<p class="warning"><span><b class="amber">There are too many locks to list.</b> Lists and searches omit some locks without waiters. Use <code>conch locks ls</code> to see all locks.</span></p>`
       : nothing}${body()}</main>
     <footer><span>Conch</span><span>Times in ${zone}</span>${c?.part ? html`<span>Filtered by your permissions</span>` : nothing}${keys()}</footer>${dialog.view(v)}`, document.body);
   back();
+  focusLogin();
   if (fresh) settle(v);
 }
 

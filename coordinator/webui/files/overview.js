@@ -104,10 +104,10 @@ export function overview(v) {
     ${v.picture.tables.look?.total ? html`<h2>Warnings</h2>
       ${live(v, 'look', 'Warnings', [
     ...whatAndWhere(v), { head: 'Details', class: 'full wrap', show: (l) => shortText(v, l) ?? html`${kinds[l.what]?.says(v, l)} ${sentence(l.advice)}` },
-  ], 'look')}` : nothing}
+  ], { kind: 'look', news: () => 'warning' })}` : nothing}
     <div class="two">
       <section><h2>Most contended <small>locks with the most waiters</small></h2>${mostAwaited(v)}</section>
       <section><h2>Elections</h2>${leaders(v)}<h2>Nodes</h2>${nodes(v)}</section>
-      <section>${recent(v)}${c.locks + c.elections || c.part ? nothing : start(v)}</section>
+      <section>${recent(v)}${c.locks + c.elections || c.part || !c.mayTryLocks ? nothing : start(v)}</section>
     </div>`;
 }

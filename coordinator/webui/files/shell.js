@@ -7,8 +7,7 @@ import { text } from './text.js';
 
 /** A word on a line of a shell. What is escaped to be seen is written for bash, and is harmless in other shells. @param {string} s */
 export function quoted(s) {
-  const seen = text(s);
-  if (seen !== s) return `$'${seen.replaceAll("'", '\\047')}'`;
+  if (text(s) !== s) return `$'${text(s.replaceAll('\\', '\\\\')).replaceAll("'", '\\047')}'`;
   return /^[\w./:@+-]+$/.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`;
 }
 

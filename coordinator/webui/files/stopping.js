@@ -1,6 +1,6 @@
 // Former holders and leaders that keep their place until they have stopped.
 
-/** @import { Column, Stopping, View } from './types.js' */
+/** @import { Column, Delay, Stopping, View } from './types.js' */
 import { html, nothing } from './html.js';
 import { hostLink } from './links.js';
 import { live } from './table.js';
@@ -9,16 +9,33 @@ import { host, lasting } from './words.js';
 /** The session of a stopping holder may have ended, so only its host has a link. @param {Stopping} s */
 const who = (s) => (s.labels?.host ? hostLink(s.labels.host) : host(s.labels, s.session));
 
-/** Says in a list what a lock or election without a holder waits for. @param {View} v @param {{ stopping?: Stopping, delayed?: number }} x */
-export function awaited(v, { stopping: s, delayed }) {
+/** @param {Delay} d */
+const delayName = (d) => (d.restored ? 'wait after the restore' : d.minimumFrom ? 'minimum hold time' : 'lock delay');
+
+/** Says in a list what a lock or election without a holder waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
+export function awaited(v, x) {
+  const { stopping: s, delayed } = x;
   if (s) return `, ${host(s.labels, s.session)} is stopping (up to ${lasting(s.until - v.now)})`;
-  return delayed ? `, lock delay ends in ${lasting(delayed - v.now)}` : '';
+  return delayed ? `, ${delayName(x)} ends in ${lasting(delayed - v.now)}` : '';
 }
 
-/** Says in a sentence what a lock or election waits for. @param {View} v @param {{ stopping?: Stopping, delayed?: number }} x */
-export function awaitedSentence(v, { stopping: s, delayed }) {
-  if (s) return html` It passes on when <b>${who(s)}</b> confirms its stop, or in <b>${lasting(s.until - v.now)}</b>.`;
-  return delayed ? ` The lock delay ends in ${lasting(delayed - v.now)}.` : '';
+/** Says in a sentence what a lock or election waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
+export function awaitedSentence(v, x) {
+  const { stopping: s, delayed } = x;
+  const delay = delayed && delayed > (s?.until ?? 0) ? ` The ${delayName(x)} ends in ${lasting(delayed - v.now)}.` : '';
+  if (!s) return delay;
+  return html` It ${delay ? 'cannot pass on before' : 'passes on when'} <b>${who(s)}</b> confirms its stop, or in <b>${lasting(s.until - v.now)}</b>.${delay}`;
+}
+
+/**
+ * Offers to end a minimum hold time, or the wait after a restore.
+ * @param {View} v @param {'lock' | 'election'} kind @param {{ name: string, may: boolean } & Delay} subject
+ */
+export function delayButton(v, kind, subject) {
+  if (!v.acts || !subject.may || !(subject.minimumFrom || subject.restored)) return nothing;
+  const ask = () => v.ask({ does: 'shorten', kind, name: subject.name, delay: subject });
+  return html`<p class="act"><button class="button" data-break @click=${ask}>${
+    subject.restored ? 'Hand over now' : kind === 'lock' ? 'Break' : 'End the minimum hold time'}…</button></p>`;
 }
 
 /**

@@ -1,6 +1,7 @@
 // The stream of changes from the node that serves the page.
 
 /** @import { Connection, Picture, Route, StreamEvent } from './types.js' */
+import { describeStatus } from './ask.js';
 import { authorization } from './login.js';
 
 /** How long the node may be silent, which sends something each second. */
@@ -82,8 +83,9 @@ export async function follow(route, picture, signal, tell, overrides) {
         tell(picture, { state: 'live', message: '', status: 200 });
       }
     } else if (response) {
-      const message = response.status === 401 && !who.Authorization ? 'This view requires authentication.' : await response.text().catch(() => '');
-      lost = { state: response.status === 503 ? 'lost' : 'refused', message: message.trim(), status: response.status };
+      const { status } = response, isAnonymous = status === 401 && !who.Authorization;
+      const message = isAnonymous ? '' : describeStatus(response, await response.text().catch(() => ''));
+      lost = { state: status >= 500 || status === 408 || status === 429 ? 'lost' : 'refused', message, status };
     }
     clearTimeout(timer);
     signal.removeEventListener('abort', end);

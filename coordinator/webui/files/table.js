@@ -1,6 +1,6 @@
 // Tables of rows that change while somebody reads them.
 
-/** @import { Column, Rows, Table, View } from './types.js' */
+/** @import { Column, Rows, Table, TableOptions, View } from './types.js' */
 import { html, keyed, nothing } from './html.js';
 import { address } from './route.js';
 import { rows as step } from './stream.js';
@@ -56,18 +56,19 @@ const busy = (/** @type {string} */ name) => !!document.querySelector(`[data-tab
 
 /**
  * A table whose rows keep their places while somebody points at one or has the focus there; a button then offers the new order.
- * The result of another query replaces the rows at once.
+ * The result of another query replaces the rows at once, and so does bad news.
  * @template R
  * @param {View} v
  * @param {string} name
  * @param {string} label
  * @param {Column<R>[]} columns
  * @param {Map<string, R>} current the rows by their keys, in order
- * @param {string} [kind]
+ * @param {TableOptions<R>} [options]
  */
-export function steadyTable(v, name, label, columns, current, kind) {
+export function steadyTable(v, name, label, columns, current, { kind, news } = {}) {
   const query = `${v.picture.query} ${v.picture.cell?.reading}`, last = shown.get(name);
-  const isFrozen = last?.query === query && busy(name);
+  const hasNews = news && [...current].some(([key, row]) => news(row) && (!last?.rows.has(key) || news(last.rows.get(key)) !== news(row)));
+  const isFrozen = last?.query === query && busy(name) && !hasNews;
   const rows = isFrozen ? new Map([...last.rows].map(([key, row]) => [key, current.get(key) ?? row])) : current;
   shown.set(name, { query, rows });
   const keys = [...rows.keys()], listed = new Set(current.values());
@@ -89,11 +90,11 @@ export function steadyTable(v, name, label, columns, current, kind) {
  * @param {K} name
  * @param {string} label
  * @param {Column<Rows[K]>[]} columns
- * @param {string} [kind]
+ * @param {TableOptions<Rows[K]>} [options]
  */
-export function live(v, name, label, columns, kind) {
+export function live(v, name, label, columns, options) {
   const t = /** @type {Table<Rows[K]> | undefined} */ (v.picture.tables[name]);
-  return t?.total ? steadyTable(v, name, label, columns, t.rows, kind) : nothing;
+  return t?.total ? steadyTable(v, name, label, columns, t.rows, options) : nothing;
 }
 
 /**

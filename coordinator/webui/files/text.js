@@ -41,21 +41,20 @@ function escaped(c) {
 }
 
 /**
- * Escapes characters that hide or that reverse others. Text of any language and pictures made of several characters stay.
+ * Escapes characters that hide or that reverse others. Backslashes, text of any language and pictures made of several characters stay.
  * @param {string} s
  * @param {number[][]} kept further characters that stay
  */
 function escapeHidden(s, kept) {
   if (/^[ -~]*$/.test(s)) return s;
   const all = [...s];
-  let before = '', out = '', odd = false;
+  let before = '', out = '';
   for (const [i, c] of all.entries()) {
     const hides = !has(kept, c) && obscure(before, c, all[i + 1]);
-    odd ||= hides;
     before = hides ? '' : c;
-    out += hides ? escaped(c) : c === '\\' ? '\\\\' : c;
+    out += hides ? escaped(c) : c;
   }
-  return odd ? out : s;
+  return out;
 }
 
 /** Escapes a text as the CLI does, for a command that must be exact. @param {string} s */

@@ -1,16 +1,26 @@
 // The transfer of an election's leadership to a candidate that the user chooses.
 
 /** @import { Action, Candidate, Election, Question, View } from './types.js' */
-import { call } from './actions.js';
+import { call } from './call.js';
+import { contactColour, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { electionLink } from './links.js';
 import { conch } from './shell.js';
+import { wasEndedBy } from './tenures.js';
 import { count, host } from './words.js';
 
 /** @typedef {Action & { does: 'transfer' }} Transfer */
 
 /** A transfer goes to a session, which then leads with its first candidacy. @param {Candidate[]} candidates */
 const firstOfEachSession = (candidates) => candidates.filter((c, i) => candidates.findIndex((d) => d.session === c.session) === i);
+
+/** Opens the dialog. It never preselects a candidate that is overdue. @param {View} v @param {Election} election @param {Candidate[]} candidates */
+export const askTransfer = (v, election, candidates) => v.ask({ does: 'transfer', election, candidates, chosen: candidates.find((c) => !c.ends) });
+
+/** Returns what the view now says about a candidate, which may have fallen silent since the dialog was opened. @param {Transfer} a @param {View} v @param {Candidate} c */
+function latest({ election }, { picture: { tables } }, c) {
+  return [...tables.queue?.rows.values() ?? tables.elections?.rows.get(election.name)?.next ?? []].find((d) => d.session === c.session) ?? c;
+}
 
 /** @param {Transfer} a @param {View} v */
 function choice(a, v) {
@@ -22,7 +32,8 @@ function choice(a, v) {
   return html`<div class="choice" role="radiogroup" aria-label="Next leader">${firstOfEachSession(a.candidates).map((c) => html`<label>
       <input type="radio" name="candidate" .checked=${c === a.chosen} @change=${() => choose(c)}>
       <span><b>${host(c.labels, c.session)}</b> <code>${c.value}</code><br>
-        <span class="quiet">priority ${c.priority ?? 0}, session ${c.session}</span></span></label>`)}</div>
+        <span class="quiet">priority ${c.priority ?? 0}, session ${c.session}</span><br>
+        <span class=${contactColour(latest(a, v, c))}>${lastHeard(v, latest(a, v, c))}</span></span></label>`)}</div>
     ${omitted > 0 ? html`<p class="quiet">${count(omitted)} more in the queue of ${electionLink(a.election.name)}</p>` : nothing}`;
 }
 
@@ -38,11 +49,14 @@ function progress({ name, labels, session }, chosen, { picture }) {
   return e?.heir === chosen.session ? `${heir} becomes the leader when ${host(labels, session)} has stopped.` : '';
 }
 
-/** @param {Transfer} a @param {View} v @returns {Question} */
-export function transferQuestion(a, v) {
-  const { election: e, chosen } = a, who = host(e.labels, e.session), heir = host(chosen.labels, chosen.session);
+/** @param {Transfer} a @param {View} v @param {boolean} isConfirmed @returns {Question} */
+export function transferQuestion(a, v, isConfirmed) {
+  const { election: e, chosen } = a, who = host(e.labels, e.session), heir = chosen ? host(chosen.labels, chosen.session) : 'The chosen candidate';
+  const isOverdue = !!chosen && !!latest(a, v, chosen).ends;
   return {
-    verb: 'Transfer leadership', title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
+    verb: 'Transfer leadership', subject: e.name, title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
+    forceLabel: isOverdue ? `Transfer to ${heir}, although its keep-alive is overdue` : undefined,
+    obstacle: !chosen ? 'Choose the next leader.' : isOverdue && !isConfirmed ? `${heir} may be down: choose another candidate, or tick the box.` : '',
     facts: [
       ['Current leader', html`${who} <code>${e.value}</code>`], ['Next leader', choice(a, v)],
       ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`],
@@ -50,10 +64,12 @@ export function transferQuestion(a, v) {
     happens: [
       html`<b>${heir} becomes the leader</b>, with a higher fencing token${v.picture.cell?.awaitsStop ? `, when ${who} has stopped` : ''}.`,
       `${who} is notified that it is no longer the leader.`,
+      ...(isOverdue ? [html`<b class="amber">If ${heir} is down, nobody does the leader’s work until its session expires.</b>`] : []),
     ],
-    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${chosen.session} --reason "…"`),
-    send: (reason, by) => call('Transfer', { name: e.name, token: e.token, to: chosen.session, reason, by }),
-    done: (later) => progress(e, chosen, later),
+    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${chosen?.session ?? 'SESSION'} --reason "…"`),
+    send: (reason, by) => call('Transfer', { name: e.name, token: e.token, to: chosen?.session, reason, by }),
+    done: (later) => (chosen ? progress(e, chosen, later) : ''),
+    wasDone: () => wasEndedBy('ElectionHistory', e.name, e.token, 'transferred'),
     stale: 'The leadership was not transferred: the leader or the candidate has changed.',
   };
 }

@@ -7,34 +7,39 @@ export type Labels = Record<string, string>;
 
 export interface Cell {
   cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean; awaitsStop?: boolean;
+  hidden?: string[]; mayTryLocks?: boolean; mayTryKeys?: boolean; maySave?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   quorumLoss?: string; spare: number; voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
-export interface Lock {
+/** When a session's client was last heard and, if its keep-alive is overdue, when the session expires. */
+export interface Contact { heard?: Time; ends?: Time }
+/** The wait after the last holder. `minimumFrom` is when the lock delay ends, if a minimum hold time follows. */
+export interface Delay { delayed?: Time; delayToken?: string; minimumFrom?: Time; restored?: boolean }
+export interface Lock extends Delay {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
-  since?: Time; ends?: Time; delayed?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
+  since?: Time; ends?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
   expires?: Time; stopping?: Stopping;
 }
 /** A former holder or leader that keeps its place until it confirms its stop, or at the latest `until`. Force skips the time up to `deadline`. */
 export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; deadline: Time; until: Time }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
-export interface LockFact extends Lock { found: boolean; may: boolean; waiter?: Waiter }
-export interface Holder { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; ends?: Time; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+export interface LockFact extends Lock { found: boolean; may: boolean; mayAcquire?: boolean; waiter?: Waiter }
+export interface Holder extends Contact { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
-export interface Candidate { session: string; labels: Labels | null; value?: string; priority?: number }
+export interface Candidate extends Contact { session: string; labels: Labels | null; value?: string; priority?: number }
 export interface Waiter extends Candidate {
   sequence: string; since: Time; deadline?: Time; identity?: string; mode?: string; permits?: number; with?: string[]; any?: boolean;
 }
-export interface Election {
+export interface Election extends Contact, Delay {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
-  delayed?: Time; stopping?: Stopping; waiting?: number; next?: Candidate[]; heir?: string; may: boolean;
+  stopping?: Stopping; waiting?: number; next?: Candidate[]; heir?: string; may: boolean;
 }
 export interface ShardGroup {
   name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
 }
-export interface Session {
-  id: string; labels: Labels | null; ttl: number; ends?: Time; expires?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
+export interface Session extends Contact {
+  id: string; labels: Labels | null; ttl: number; expires?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
 }
 export interface Has { verb: string; name: string; since: Time; token?: string }
 export interface ElectionFact extends Election { found: boolean }
@@ -53,13 +58,13 @@ export interface Look {
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
   declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state: string; overdue?: number; recent?: string;
-  failing?: boolean; skipped?: number; retry?: Time; advice?: string[]; shouldStop?: boolean; deserted?: boolean;
+  failing?: boolean; skipped?: number; retry?: Time; advice?: string[]; shouldStop?: boolean; deserted?: boolean; position?: string;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; paused?: number; stderr?: string; noOutput?: string; stopped?: string; token?: string; requestedBy?: string;
+  missed?: number; paused?: number; stderr?: string; noOutput?: string; stopped?: string; token?: string; requestedBy?: string; unkept?: number;
 }
-export interface JobReplica { host: string; pid: number; started: Time; line?: string; lineSince: Time; allowsRun?: boolean }
+export interface JobReplica { host: string; pid: number; started: Time; line?: string; lineSince: Time; allowsRun?: boolean; role?: string }
 export interface JobPause { id: string; from: Time; until?: Time; user?: string; reason?: string }
 
 /** A tenure as LockHistory of the contract has it. */
@@ -110,6 +115,8 @@ export interface OnDemandView {
   draw: (v: View) => unknown;
   /** Returns the fields of the stream's request that differ from the route. */
   streamRequest?: (route: Route) => object;
+  /** Reports whether the view needs the history of the lock with its name. */
+  needsHistory?: (picture: Picture) => boolean;
   /** Returns the address that Esc opens. */
   parent?: (route: Route) => string;
 }
@@ -131,7 +138,8 @@ export interface Account {
 export type Action =
   | { does: 'break'; name: string; holder: Holder }
   | { does: 'end'; session: Session }
-  | { does: 'transfer'; election: Election; candidates: Candidate[]; chosen: Candidate }
+  | { does: 'transfer'; election: Election; candidates: Candidate[]; chosen?: Candidate }
+  | { does: 'shorten'; kind: 'lock' | 'election'; name: string; delay: Delay }
   | { does: 'force'; kind: 'lock' | 'election'; name: string; holder: Stopping }
   | { does: 'pause'; job: Job; hours: number }
   /** The action of a view that is loaded on demand, and brings its own dialog. */
@@ -139,9 +147,13 @@ export type Action =
 
 /** The dialog of an action. */
 export interface Question {
-  verb: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; stale: string;
-  /** Says what the action has done, or returns '' if the view does not show that. `result` is what `send` has returned. */
-  done: (v: View, result: unknown) => string;
+  verb: string; subject: string; title: unknown; facts: unknown[][]; happens: unknown[]; shell: string; stale: string;
+  /** Says what the action has done, or returns '' if the view does not show that. `result` is what `send` has returned. Without it, the view reports the result. */
+  done?: (v: View, result: unknown) => string;
+  /** Asks whether an earlier request without an answer has taken effect. */
+  wasDone?: () => Promise<boolean>;
+  /** Says why the action cannot be sent yet. */
+  obstacle?: string;
   /** A reversible action needs no reason. */
   isReversible?: boolean;
   /** Says where the reason is recorded, if that is not the audit log. */
@@ -157,11 +169,11 @@ export interface View {
   /** The node answers and there is a leader, so that actions can be offered. */
   acts: boolean;
   ask: (action: Action) => void;
-  /** What the last action did to the lock or list that is shown. */
-  told: string;
   history: { name: string; tenures: Tenure[]; hasOlder?: boolean; failed: string };
   redraw: () => void;
 }
 
 /** A column of a table. `class` places it on small screens, see page.css. */
 export interface Column<R> { head: unknown; optional?: boolean; order?: string; class?: string; label?: string; mark?: (row: R) => string; show: (row: R) => unknown }
+/** `kind` is a table's class. `news` returns the bad news in a row, or ''; when that changes, the table shows its current rows at once. */
+export interface TableOptions<R> { kind?: string; news?: (row: R) => string }

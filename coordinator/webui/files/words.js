@@ -1,4 +1,4 @@
-// Times, sizes and names as people read them.
+// Times, sizes and names as people read and write them.
 
 /** @import { Labels, Time } from './types.js' */
 
@@ -15,6 +15,12 @@ export function lasting(ms) {
   if (h < 1) return `${m}m`;
   return h < 48 ? `${h}h ${two(m % 60)}m` : `${Math.floor(h / 24)}d ${h % 24}h`;
 }
+
+/** A length of time without a trailing zero, such as 24h. @param {number} ms */
+export const interval = (ms) => lasting(ms).replace(/ 0+\w$/, '');
+
+/** Says how far away a time is, such as "in 5m". @param {{ now: Time }} v @param {Time} at */
+export const relative = (v, at) => (at > v.now ? `in ${lasting(at - v.now)}` : `${lasting(v.now - at)} ago`);
 
 /** A length that is over, and so can be told in milliseconds. @param {number} ms */
 export const took = (ms) => (ms >= 1000 ? lasting(ms) : ms < 1 ? '<1ms' : `${Math.round(ms)}ms`);
@@ -46,6 +52,26 @@ export const withLocalTimes = (text, now) => text.replace(/(\d{4}-\d\d-\d\d) (\d
   const at = Date.parse(`${day}T${time}Z`);
   return Number.isNaN(at) ? match : moment(at, now);
 });
+
+/** The units of a duration, by their names. @type {[RegExp, number][]} */
+const units = [[/^ms$/, 1], [/^s(ec(ond)?s?)?$/, 1e3], [/^m(in(ute)?s?)?$/, 6e4], [/^h((ou)?rs?)?$/, 36e5], [/^d(ays?)?$/, 864e5], [/^w(eeks?)?$/, 6048e5]];
+export const timestamp = /^(\d{4}-\d\d-(\d\d))(?:[ T]((?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.\d+)?)?)(Z|[+-]\d\d:\d\d)?)?$/;
+
+/**
+ * Parses a duration that counts back from now, or a timestamp, as conch audit does. A timestamp without a zone is local time.
+ * @param {string} since
+ * @param {number} now
+ * @returns {number} Unix milliseconds; 0 for no limit, and NaN if the text is invalid
+ */
+export function parseSince(since, now) {
+  if (/^(\d+(\.\d+)? *[a-z]+ *)+$/.test(since)) {
+    const parts = [...since.matchAll(/([\d.]+) *([a-z]+)/g)].map(([, n, unit]) => Number(n) * (units.find(([name]) => name.test(unit))?.[1] ?? NaN));
+    return Math.max(0, Math.round(parts.reduce((t, part) => t - part, now)));
+  }
+  const [, day, dayOfMonth, time = '00:00', offset = ''] = timestamp.exec(since) ?? [], at = Date.parse(`${day}T${time}${offset}`);
+  if (at > 0 && new Date(day).getUTCDate() === Number(dayOfMonth)) return at; // Date.parse accepts February 30.
+  return since ? NaN : 0;
+}
 
 /** @param {Time} at */
 export const date = (at) => dateOf.format(at);
