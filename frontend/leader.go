@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -29,7 +30,7 @@ func watchLeader(lifecycle *Lifecycle, status func() coordinator.NodeStatus) *Le
 	w := &LeaderWatcher{}
 	notify := w.arm()
 	lifecycle.Go(func(ctx context.Context) {
-		for seen := time.Now(); Sleep(ctx, leaderPollInterval); {
+		for seen := time.Now(); sleep.For(ctx, leaderPollInterval); {
 			s := status()
 			if s.Leader != 0 {
 				seen = time.Now()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -78,7 +79,7 @@ func retry(ctx context.Context, policy RetryPolicy, attempt func() *api.Error) *
 			if policy.OnWait != nil {
 				policy.OnWait()
 			}
-			if Sleep(ctx, delay) {
+			if sleep.For(ctx, delay) {
 				mayHaveApplied = mayHaveApplied || !e.GetDefinite()
 				continue
 			}
@@ -103,14 +104,4 @@ func IsTransient(e *api.Error) bool {
 // RetryDelay returns how long to wait before retrying after an error.
 func RetryDelay(e *api.Error) time.Duration {
 	return min(max(time.Duration(e.GetRetryAfterMs())*time.Millisecond, minRetryDelay), maxRetryDelay)
-}
-
-// Sleep waits, and reports false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -77,7 +77,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		}
 		to++
 	}
-	return l.withData(from, to)
+	return l.readEntries(from, to)
 }
 
 // Term implements raft.Storage.

@@ -42,7 +42,7 @@ func (l *raftLog) checkEntries() error {
 		if e.GetType() == raftpb.EntryNormal {
 			continue
 		}
-		whole, err := l.withData(i, i+1)
+		whole, err := l.readEntries(i, i+1)
 		if err == nil {
 			err = checkEntry(whole[0])
 		}
@@ -69,8 +69,8 @@ func (l *raftLog) dataBytesAfter(index uint64) (size int) {
 	return size
 }
 
-// withData returns entries[from:to] with their data. The log does not keep the data that it reads from disk.
-func (l *raftLog) withData(from, to int) ([]*raftpb.Entry, error) {
+// readEntries returns entries[from:to] with their data. The log does not keep the data that it reads from disk.
+func (l *raftLog) readEntries(from, to int) ([]*raftpb.Entry, error) {
 	if from >= len(l.stored) {
 		return l.entries[from:to:to], nil
 	}

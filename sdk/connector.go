@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/failover"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -125,7 +126,7 @@ func (c *connector) run(first *link.Link) {
 			if c.cfg.Now()-l.adoptedAt >= minStableConnTime {
 				pause.Reset()
 			} else {
-				sleepContext(c.ctx, pause.NextBackOff())
+				sleep.For(c.ctx, pause.NextBackOff())
 			}
 		}
 		l = next
@@ -345,7 +346,7 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 	if c.cfg.Now()-max(l.adoptedAt, c.failoverTriedAt) >= minStableConnTime {
 		pause.Reset()
 	} else {
-		sleepContext(ctx, pause.NextBackOff())
+		sleep.For(ctx, pause.NextBackOff())
 	}
 	var next *conn
 	if !c.recovered(l) {
@@ -393,7 +394,7 @@ func (c *connector) dialOther(ctx context.Context, l *conn) *conn {
 		return c.dialer.dialFirst(ctx, c.dialer.orderedEndpoints(), open)
 	})
 	if next != nil && !urgent && !c.recovered(l) {
-		sleepContext(ctx, recoveryGrace)
+		sleep.For(ctx, recoveryGrace)
 	}
 	return next
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk/internal/convert"
 )
 
@@ -27,7 +28,7 @@ func (l *conn) renewCredential() {
 	certificate := l.cfg.identifyingCertificate()
 	for left := l.CredentialTTL; left > 0; {
 		pause := max(left*4/5, minRenewalInterval)
-		if !sleepContext(l.Context(), pause) {
+		if !sleep.For(l.Context(), pause) {
 			return
 		}
 		if !bytes.Equal(certificate, l.cfg.identifyingCertificate()) {

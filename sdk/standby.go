@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/failover"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk/internal/convert"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
@@ -218,7 +219,7 @@ func (l *conn) hasQuorum(ctx context.Context) bool {
 		if err != nil || !link.LacksQuorum(r) {
 			return err == nil
 		}
-		if !sleepContext(ctx, quorumRetryDelay) {
+		if !sleep.For(ctx, quorumRetryDelay) {
 			return false
 		}
 	}

@@ -214,7 +214,7 @@ func (e *editor) applyRole(x *Role, remove bool) error {
 			return reject(ErrLimit, "%d roles, which is the limit", MaxRoles)
 		}
 		e.put(x)
-		e.restrictsAccess = e.restrictsAccess || had || (IsReplaceable(x.Name) && e.next.firstHolder(x.Name) != "")
+		e.restrictsAccess = e.restrictsAccess || had || (IsReplaceable(x.Name) && e.next.firstGrantee(x.Name) != "")
 		return nil
 	}
 	if !had && IsReplaceable(x.Name) {
@@ -223,22 +223,22 @@ func (e *editor) applyRole(x *Role, remove bool) error {
 	if !had {
 		return reject(ErrMissing, "there is no role %q: conch auth role ls shows those that there are", x.Name)
 	}
-	if holder := e.next.firstHolder(x.Name); holder != "" {
-		return reject(ErrInvalid, "role %q is granted to %s: take it back first", x.Name, holder)
+	if grantee := e.next.firstGrantee(x.Name); grantee != "" {
+		return reject(ErrInvalid, "role %q is granted to %s: take it back first", x.Name, grantee)
 	}
 	e.remove(x.Key())
 	return nil
 }
 
-// firstHolder returns an identity or a path that has a grant of the role, or "".
-func (t *Table) firstHolder(role string) (holder string) {
+// firstGrantee returns an identity or a path that has a grant of the role, or "".
+func (t *Table) firstGrantee(role string) (grantee string) {
 	t.Each(KeyGrant, "", func(_ string, g Item) bool {
 		if g.(*Grant).Role == role {
-			holder = g.(*Grant).To
+			grantee = g.(*Grant).To
 		}
-		return holder == ""
+		return grantee == ""
 	})
-	return holder
+	return grantee
 }
 
 func (e *editor) applyGrant(x *Grant, remove bool) error {

@@ -210,7 +210,7 @@ func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) 
 		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || isOwnQuota(q, who.Identity)) {
 			list = append(list, encodeQuota(q, used))
 		}
-		return len(list) < bounds.ListedQuotas
+		return len(list) < bounds.MaxListedQuotas
 	})
 	own := &rbac.Quota{Of: who.Identity}
 	for r := range own.Limits {

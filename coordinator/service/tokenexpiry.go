@@ -39,7 +39,7 @@ func (a *rbacHandler) expiringTokensFor(c Caller) (list []*api.RightsCredential)
 		if x.ExpiresSoon(at) && (who.Sees(x) || who.Credential == x.ID) {
 			list = append(list, a.encodeCredential(x))
 		}
-		return len(list) < bounds.ListedTokens
+		return len(list) < bounds.MaxListedTokens
 	})
 	return list
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/frontend"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -51,7 +52,7 @@ func (c *httpCall) cellIncarnation(ctx context.Context) (uint64, *api.Error) {
 		if incarnation := c.Local.CellIncarnation(); incarnation != 0 {
 			return incarnation, nil
 		}
-		if time.Now().After(end) || !frontend.Sleep(ctx, 20*time.Millisecond) {
+		if time.Now().After(end) || !sleep.For(ctx, 20*time.Millisecond) {
 			return 0, frontend.Errorf(api.Code_UNAVAILABLE,
 				"the cell has no leader yet, is not hosted on this node, or has a node that must be upgraded: see conch status")
 		}
@@ -312,7 +313,7 @@ func (c *httpCall) pollSessions(ctx context.Context, read func() ([]*session, *a
 	if index != 0 {
 		waiting, cancel := c.server.lifecycle.UntilStopping(ctx)
 		defer cancel()
-		frontend.Sleep(waiting, min(wait, time.Second))
+		sleep.For(waiting, min(wait, time.Second))
 	}
 	list, e := read()
 	c.responseIndex = c.Local.NodeStatus().Revision

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/frontend"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -154,7 +155,7 @@ func (c *stateRequest) acquireOrGetHolder(ctx context.Context, i lockInfo, ttl t
 		} else if !h.forSingleWrite {
 			return h, false, nil
 		}
-		if time.Now().After(end) || !frontend.Sleep(ctx, 20*time.Millisecond) {
+		if time.Now().After(end) || !sleep.For(ctx, 20*time.Millisecond) {
 			return h, false, e
 		}
 	}

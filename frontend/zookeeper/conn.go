@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/clientport"
-	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/frontend/zookeeper/tree"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -116,7 +116,7 @@ func (c *conn) run(t *requestReader) error {
 		close(batches)
 		// Requests that arrived before the client disconnected are still served, but only briefly, because serving them keeps
 		// the session alive.
-		if frontend.Sleep(c.ctx, timeout/3) {
+		if sleep.For(c.ctx, timeout/3) {
 			c.cancel(reason)
 		}
 		readerDone <- reason

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/frontend/zookeeper/tree"
 	"github.com/conch-lock/conch/frontend/zookeeper/znode"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 // The pause after a sweep is sweepIntervalFactor times the sweep's duration, within these limits. The maximum is ZooKeeper's own
@@ -30,7 +30,7 @@ type reaper struct {
 // runReaper sweeps expired znodes while this node is the leader, until ctx ends. It is safe for two nodes to sweep at once.
 func (d *server) runReaper(ctx context.Context) {
 	var r *reaper
-	for interval := minSweepInterval; frontend.Sleep(ctx, interval); {
+	for interval := minSweepInterval; sleep.For(ctx, interval); {
 		if at := d.local.NodeStatus(); at.Leader != at.Node {
 			r, interval = nil, minSweepInterval
 			continue

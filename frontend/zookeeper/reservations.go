@@ -12,8 +12,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/frontend/zookeeper/znode"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 // Writes are optimistic: a transaction fails if a key that it compares has changed since it was read. A write that
@@ -66,7 +66,7 @@ func (rs *reservationTable) watchReservations(ctx context.Context, own cellClien
 				}
 				return false
 			})
-		if !frontend.Sleep(ctx, rewatchDelay) {
+		if !sleep.For(ctx, rewatchDelay) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/frontend/zookeeper/tree"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -168,7 +169,7 @@ func (c *conn) attachSession() error {
 		case api.Code_SESSION_NOT_FOUND, api.Code_PERMISSION_DENIED:
 			return errSessionExpired
 		case api.Code_OVERLOADED:
-			if !frontend.Sleep(c.ctx, frontend.RetryDelay(e)) {
+			if !sleep.For(c.ctx, frontend.RetryDelay(e)) {
 				return context.Cause(c.ctx)
 			}
 		default:

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
-	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/frontend/zookeeper/tree"
 	"github.com/conch-lock/conch/frontend/zookeeper/znode"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 const (
@@ -128,7 +128,7 @@ func (c *conn) serveWrites(group []*request) (served int, err error) {
 		}
 		// 4. Another client's write conflicted. This node has applied that write by now, so retry.
 		c.touchSession()
-		if a.conflicts > conflictsBeforeBackoff && a.reservation == 0 && !frontend.Sleep(c.ctx, mathrand.N(maxConflictBackoff)) {
+		if a.conflicts > conflictsBeforeBackoff && a.reservation == 0 && !sleep.For(c.ctx, mathrand.N(maxConflictBackoff)) {
 			return served, context.Cause(c.ctx)
 		}
 	}

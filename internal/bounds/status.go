@@ -4,8 +4,8 @@ package bounds
 const (
 	// WarningsPerKind limits the warnings about locks, about sessions, about jobs, and about each kind of election.
 	WarningsPerKind = 20
-	// ListedQuotas limits the quotas that are nearly exhausted.
-	ListedQuotas = 32
-	// ListedTokens limits the access tokens that expire soon.
-	ListedTokens = 32
+	// MaxListedQuotas limits the quotas that are nearly exhausted.
+	MaxListedQuotas = 32
+	// MaxListedTokens limits the access tokens that expire soon.
+	MaxListedTokens = 32
 )

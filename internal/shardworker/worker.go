@@ -13,6 +13,7 @@ import (
 
 	"github.com/conch-lock/conch/internal/bounds"
 	"github.com/conch-lock/conch/internal/shardplan"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -131,7 +132,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		default:
 			warn("waiting to join: " + err.Error())
 		}
-		sleep(ctx, pause.NextBackOff())
+		sleep.For(ctx, pause.NextBackOff())
 	}
 }
 
@@ -190,12 +191,4 @@ func release(giveUp func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
 	_ = giveUp(ctx)
-}
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -104,7 +104,8 @@ func (s *segmentReader) frameBytes(offset, end int64, salt uint32) ([]byte, erro
 	return p, err
 }
 
-// usedEnd returns the offset after the last byte that is not zero, or from if only zeros follow from.
+// usedEnd returns the offset after the last nonzero byte. It ignores the bytes before the offset from, and returns that offset if all
+// later bytes are zero.
 func (s *segmentReader) usedEnd(from int64) (int64, error) {
 	for to := s.end; to > from; to -= readAheadBytes {
 		start := max(from, to-readAheadBytes)

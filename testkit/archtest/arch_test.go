@@ -23,6 +23,7 @@ var direction = []struct {
 	{"internal/secretfile", nil, "every package may import it"},
 	{"internal/clusterurl", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
+	{"internal/sleep", nil, "every package may import it"},
 	{"internal/textfile", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/memorybudget", nil, "every package may import it"},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -68,9 +69,9 @@ func (b *standby) queue(locker Locker) {
 		}
 		send(lockEvent{err: err})
 		if IsDenial(err) {
-			sleep(b.ctx, deniedLockDelay)
+			sleep.For(b.ctx, deniedLockDelay)
 		} else {
-			sleep(b.ctx, pollInterval)
+			sleep.For(b.ctx, pollInterval)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/sleep"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -53,7 +54,7 @@ func (c *fakeCluster) expectRecords(text string) {
 // Acquire implements Locker. The replicas poll, and a killed replica releases the lock at once.
 func (r *fakeReplica) Acquire(ctx context.Context, onQueued func(string)) (Hold, error) {
 	c := r.cluster
-	for isQueued := false; ctx.Err() == nil; sleep(ctx, 100*time.Millisecond) {
+	for isQueued := false; ctx.Err() == nil; sleep.For(ctx, 100*time.Millisecond) {
 		if r.has(allRejected) {
 			return nil, sdk.ErrUnauthenticated
 		}

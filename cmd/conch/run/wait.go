@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -109,15 +111,15 @@ const (
 )
 
 // retryBackoff computes exponential delays between attempts. The zero value is ready to use.
-type retryBackoff struct{ lastDelay time.Duration }
+type retryBackoff struct{ delays *backoff.ExponentialBackOff }
 
 // next returns the delay before the next attempt, given how long the previous attempt lasted.
 func (p *retryBackoff) next(lasted time.Duration) time.Duration {
-	p.lastDelay = min(2*p.lastDelay, maxRetryBackoff)
-	if p.lastDelay == 0 || lasted > backoffResetAfter {
-		p.lastDelay = minRetryBackoff
+	if p.delays == nil || lasted > backoffResetAfter {
+		p.delays = backoff.NewExponentialBackOff(backoff.WithInitialInterval(minRetryBackoff), backoff.WithMultiplier(2),
+			backoff.WithMaxInterval(maxRetryBackoff), backoff.WithMaxElapsedTime(0), backoff.WithRandomizationFactor(0))
 	}
-	return p.lastDelay
+	return p.delays.NextBackOff()
 }
 
 // blocker describes what a queued request is waiting for.

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 var (
@@ -92,8 +94,8 @@ func (c *changeReader) run(ctx context.Context) error {
 			}
 			silent = true
 		}
-		if err := sleep(ctx, retryInterval); err != nil {
-			return err
+		if !sleep.For(ctx, retryInterval) {
+			return ctx.Err()
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/sleep"
 )
 
 // pageSize is the number of keys that one Range request reads.
@@ -123,8 +124,8 @@ func (e *Etcd) readRange(ctx context.Context, q *pb.RangeRequest) (*pb.RangeResp
 		case time.Since(start) >= e.cfg.RequestTimeout:
 			return nil, unreachableError(err)
 		}
-		if err := sleep(ctx, retryInterval); err != nil {
-			return nil, err
+		if !sleep.For(ctx, retryInterval) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -138,15 +139,6 @@ var errSilent = status.Error(codes.Unavailable, "the connection is silent")
 // unreachableError wraps the error of a call that got no response in ErrAway.
 func unreachableError(err error) error {
 	return fmt.Errorf("%w: %s", ErrAway, status.Convert(err).Message())
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // Range is the set of keys with a common prefix. The empty prefix selects all keys.
