@@ -158,7 +158,7 @@ export function sessionTable(v) {
     { head: 'Host', order: 'host', class: 'wrap', show: (s) => hostLink(s.labels?.host) },
     { head: 'Command', optional: true, class: 'rest spare cut', show: (s) => command(s.labels) },
     { head: 'Team', optional: true, class: 'rest wrap', show: (s) => s.labels?.team },
-    { head: 'Activity', class: 'sub wrap', show: (s) => belongings(s) },
+    { head: 'Activity', class: 'full wrap', show: (s) => belongings(s) },
     {
       head: 'Keep-alive', order: 'urgent', class: 'full wrap', mark: contactColour,
       show: (s) => (s.expires ? `handle, expires in ${lasting(s.expires - v.now)}` : lastHeard(v, s)),
