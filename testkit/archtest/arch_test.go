@@ -358,7 +358,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 
 var importableByAll = []string{
 	"internal/bounds", "internal/clusterurl", "internal/errcode", "internal/memorybudget", "internal/ordered", "internal/secretfile",
-	"internal/shellcmd", "internal/slowlink",
+	"internal/shellcmd", "internal/sleep", "internal/slowlink",
 	"internal/textfile",
 }
 

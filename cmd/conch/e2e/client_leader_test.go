@@ -73,7 +73,8 @@ func TestClientsMoveToLeaderWithTheirLocksAndPlaces(t *testing.T) {
 		if response, err := p.readResponse("busy"); response != "granted" {
 			t.Errorf("the waiter got the response %q with error %v, want \"granted\"", response, err)
 		}
-		if requests += " " + leader.takeRequests(); strings.Contains(requests, "open_session") {
+		requests += " " + leader.takeRequests()
+		if strings.Contains(requests, "open_session") {
 			t.Errorf("the leader got the requests %q, want no new session, which would have a new place in the queue", requests)
 		}
 	})

@@ -24,7 +24,7 @@ const pageText = "../../../coordinator/webui/files/text.js"
 // texts are what is shown, by what others chose.
 var texts = map[string]string{
 	"plain": "plain", `a "quoted" word`: `a "quoted" word`, `C:\dir`: `C:\dir`, "größe": "größe", "東京・部署": "東京・部署",
-	"a\x1b[2J": `a\x1b[2J`, "a\nb": `a\nb`, "a\tb\x7f": `a\tb\x7f`, "\"\n": `"\n`, "C:\\dir\u200b": `C:\\dir\u200b`,
+	"a\x1b[2J": `a\x1b[2J`, "a\nb": `a\nb`, "a\tb\x7f": `a\tb\x7f`, "\"\n": `"\n`, "C:\\dir\u200b": `C:\dir\u200b`,
 
 	"pay/\u202edorp/bd":      `pay/\u202edorp/bd`,
 	"\u2066a\u2069":          `\u2066a\u2069`,

@@ -46,7 +46,8 @@ func TestActionIsNotReportedAsDoneBeforeItIs(t *testing.T) {
 		w.runOnFrozenHost("export", once.Record{})
 		tab := w.openTab(0, "#/job/export", desktop)
 		w.runSteps(
-			clickButton(tab, "Stop run…"), submitDialog(tab, "x"), waitForText(tab, "Waiting for host-a to confirm that the run has stopped."),
+			clickButton(tab, "Stop run…"), submitDialog(tab, "x"),
+			waitForText(tab, "Waiting for host-a to confirm that the run has stopped."),
 			waitForText(tab, "The job cannot run"), clickButton(tab, "Hand over now…"), submitDialog(tab, "x"),
 			waitForText(tab, "no longer waits for host-a"), waitForNoText(tab, "The job cannot run"),
 		)
@@ -57,7 +58,8 @@ func TestActionIsNotReportedAsDoneBeforeItIs(t *testing.T) {
 		w.runSteps(
 			interceptCalls(tab, "/BreakLock", "send().then(() => new Response('<h1>Bad Gateway</h1>', { status: 502, "+
 				"headers: { 'Content-Type': 'text/html' } }))"),
-			clickButton(tab, "Break…"), submitDialog(tab, "x"), waitForText(tab, "check before you retry. (The response has the status 502"),
+			clickButton(tab, "Break…"), submitDialog(tab, "x"),
+			waitForText(tab, "check before you retry. (The response has the status 502"),
 			waitForText(tab, "Free."), runScript(tab, "window.intercept = false"), clickButton(tab, "Break lock"),
 			waitForText(tab, "Lock broken: host-a no longer holds it."),
 		)
@@ -66,8 +68,10 @@ func TestActionIsNotReportedAsDoneBeforeItIs(t *testing.T) {
 		w.holdLock("host-a", "frozen")
 		tab := w.openTab(0, "#/lock/frozen", desktop)
 		w.runSteps(
-			interceptCalls(tab, "/BreakLock", "new Promise((_, fail) => { options.signal.onabort = () => fail(options.signal.reason); })"),
-			clickButton(tab, "Break…"), submitDialog(tab, "x"), waitForText(tab, "No response from the node. The action may have succeeded"),
+			interceptCalls(tab, "/BreakLock", "new Promise((_, fail) => options.signal?.addEventListener('abort', "+
+				"() => fail(options.signal.reason)))"),
+			clickButton(tab, "Break…"), submitDialog(tab, "x"),
+			waitForText(tab, "No response from the node. The action may have succeeded"),
 		)
 	})
 	w.run("an action in a list", func(w *uiHarness) {
@@ -143,7 +147,8 @@ func TestOutputBelongsToItsRun(t *testing.T) {
 	const showsEnd = "[...document.querySelectorAll('.value')].every((e) => " +
 		"e.scrollHeight > e.clientHeight && e.lastElementChild?.getBoundingClientRect().bottom <= e.getBoundingClientRect().bottom)"
 	w.runSteps(
-		waitForText(tab, "Output of an earlier failure exit code 3, started "), waitUntil(tab, showsEnd), waitForText(tab, "3 earlier not kept"),
+		waitForText(tab, "Output of an earlier failure exit code 3, started "), waitUntil(tab, showsEnd),
+		waitForText(tab, "3 earlier not kept"),
 		clickButton(tab, "Stop run…"), submitDialog(tab, "it hangs"), waitForText(tab, "Stopped by the web UI on n1: it hangs"),
 		waitForNoText(tab, "Output of the"),
 	)

@@ -73,7 +73,8 @@ func TestReaderIsOfferedOnlyWhatReaderMayDo(t *testing.T) {
 		waitUntil(tab, "!/Sessions|Audit/.test(document.querySelector('header nav').innerText)"),
 		visitView(tab, "#/election/primary"), waitForText(tab, "Watch leader changes"), waitForNoText(tab, "resign"),
 		visitView(tab, "#/job/backup"), waitForText(tab, "Show the runs"), waitForNoText(tab, "conch jobs pause"),
-		visitView(tab, "#/cluster"), waitForText(tab, "Run a health check"), waitForNoText(tab, "conch snapshot"), waitForNoText(tab, "conch audit"),
+		visitView(tab, "#/cluster"), waitForText(tab, "Run a health check"),
+		waitForNoText(tab, "conch snapshot"), waitForNoText(tab, "conch audit"),
 		visitView(tab, "#/audit"), waitForText(tab, "Permission denied"), waitUntil(tab, element("#state", "access denied")),
 	)
 }

@@ -9,7 +9,7 @@ import { otherLocks } from './links.js';
 import { belongings } from './lists.js';
 import { forgetOutcome, reportOutcome } from './outcome.js';
 import { pauseQuestion } from './pause.js';
-import { conch, copyable } from './shell.js';
+import { conch, copyable, quoted } from './shell.js';
 import { wasEndedBy } from './tenures.js';
 import { transferQuestion } from './transfer.js';
 import { command, count, host, lasting, moment } from './words.js';
@@ -75,7 +75,7 @@ function shortenQuestion({ kind, name, delay: { delayed = 0, delayToken: token, 
       restored ? lateWrites('a holder from before the restore', 'still running') : 'Work that the minimum hold time keeps from being repeated can start again.',
     ],
     reasonNote: 'recorded in the audit log',
-    shell: conch(v, isLock ? 'locks break' : 'elections resign', name, `--token ${token} ${restored ? '--force ' : ''}--reason "…"`),
+    shell: conch(v, isLock ? 'locks break' : 'elections resign', name, `--token ${quoted(token ?? '')} ${restored ? '--force ' : ''}--reason "…"`),
     send: sender(isLock ? 'BreakLock' : 'Resign', { name, [restored ? 'forceToken' : 'token']: token }),
     done: () => `The ${wait} of token ${token} has been ended.`, stale: `The ${wait} has already ended.`,
   };

@@ -5,7 +5,7 @@ import { call } from './call.js';
 import { contactColour, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { electionLink } from './links.js';
-import { conch } from './shell.js';
+import { conch, quoted } from './shell.js';
 import { wasEndedBy } from './tenures.js';
 import { count, host } from './words.js';
 
@@ -66,7 +66,7 @@ export function transferQuestion(a, v, isConfirmed) {
       `${who} is notified that it is no longer the leader.`,
       ...(isOverdue ? [html`<b class="amber">If ${heir} is down, nobody does the leader’s work until its session expires.</b>`] : []),
     ],
-    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${chosen?.session ?? 'SESSION'} --reason "…"`),
+    shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${quoted(chosen?.session ?? 'SESSION')} --reason "…"`),
     send: (reason, by) => call('Transfer', { name: e.name, token: e.token, to: chosen?.session, reason, by }),
     done: (later) => (chosen ? progress(e, chosen, later) : ''),
     wasDone: () => wasEndedBy('ElectionHistory', e.name, e.token, 'transferred'),
