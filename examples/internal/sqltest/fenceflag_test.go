@@ -245,7 +245,7 @@ func testPasswordStaysSecret(t *testing.T, b bank) {
 func testPeriodIsKept(t *testing.T, b bank) {
 	rejected := b.with("CONCH_FENCE_URL=" + postgresURL("secured:expired", b.rig.port, b.name))
 	for i, flags := range []string{"", "--attempts 2"} {
-		execAll(t, b.db, fmt.Sprintf("CALL conch_fence_protect('account', 'kept%d')", i))
+		execAll(t, b.db, "DROP TRIGGER conch_fence ON account", fmt.Sprintf("CALL conch_fence_protect('account', 'kept%d')", i))
 		line := fmt.Sprintf("conch once kept%d --every 8760h %s --fence -- %s", i, flags, psqlAddOne)
 		rejected.expect(t, line, 126, "was not started")
 		b.expect(t, line, 0, "")
@@ -285,7 +285,7 @@ func testSecondCell(t *testing.T, b bank) {
 }
 
 func testAuthentication(t *testing.T, b bank) {
-	execAll(t, b.db, "CALL conch_fence_protect('account', 'team/deposits')")
+	execAll(t, b.db, "DROP TRIGGER conch_fence ON account", "CALL conch_fence_protect('account', 'team/deposits')")
 	b.with("CONCH_ENDPOINTS=").expect(t, "conch auth enable --now --out admin.token --data-dir "+b.rig.nodeDir, 0, "")
 	admin := b.with("CONCH_CREDENTIAL_FILE=admin.token")
 	admin.expect(t, "conch auth credential create team/job --out job.token", 0, "")

@@ -20,7 +20,7 @@ func (s shell) mustFail(t *testing.T, script, want string) {
 
 // TestPostgresFencingGuideCommandsWork runs the commands of the fencing guide and its reference, from the installation to the removal.
 func TestPostgresFencingGuideCommandsWork(t *testing.T) {
-	tier.Require(t, tier.Full, "it starts a server and two clusters")
+	tier.Require(t, tier.Full, "it starts a server and a cluster")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)
@@ -44,8 +44,8 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 		}
 	}
 
-	// 3. After the cluster is recreated, the error names the documented reset.
-	sh.env = append(sh.env, "CONCH_ENDPOINTS="+startConch(t, server.conch))
+	// 3. If the fence is ahead of the cluster's tokens, the error names the documented reset.
+	execAll(t, db, "UPDATE conch_fence SET token = 2 * token")
 	const reset = "DELETE FROM conch_fence WHERE resource = 'import'"
 	sh.mustFail(t, runImport, reset)
 	sh.mustRun(t, recipeFromReference(t, reset))
@@ -54,6 +54,8 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 
 	// 4. An operator repairs the table of an election that has a leader.
 	execAll(t, db, "CALL conch_fence_protect('invoices', 'billing')")
+	sh.mustRun(t, "conch elect billing --once --fence -- true")
+	sh.mustFail(t, "conch lock billing --fence -- true", "ZC007")
 	leader := exec.Command(server.conch, "elect", "billing", "--fence", "--", "sh", "-c", "touch leading; exec cat")
 	leader.Dir, leader.Env = sh.dir, append(os.Environ(), sh.env...)
 	_, err = leader.StdinPipe() // The command reads its input until it is stopped.
@@ -63,14 +65,14 @@ func TestPostgresFencingGuideCommandsWork(t *testing.T) {
 		_, err := os.Stat(filepath.Join(sh.dir, "leading"))
 		return err == nil
 	})
-	sh.mustFail(t, "conch lock billing --fence -- true", "ZC007")
 	sh.mustRun(t, `echo "INSERT INTO invoices VALUES ('repair')" | `+recipeFromReference(t, "--preempt"))
 	if rows := queryInt(t, db, "SELECT count(*) FROM invoices"); rows != 1 {
 		t.Errorf("the table invoices has %d rows after the documented repair, want 1", rows)
 	}
 
 	// 5. The owner of a shard writes, and the owner of the former lock does not start.
-	sh.mustRun(t, recipeFromReference(t, "'orders/*'")+"conch lock orders/1 --fence -- ./import")
+	sh.mustFail(t, recipeFromReference(t, "'orders/*'"), "already protected")
+	sh.mustRun(t, recipeFromReference(t, "DROP TRIGGER")+recipeFromReference(t, "'orders/*'")+"conch lock orders/1 --fence -- ./import")
 	sh.mustFail(t, runImport, "no table of the database")
 
 	// 6. Without the trigger, anyone writes.

@@ -94,8 +94,14 @@ var routineTraps = map[string]string{
 		b: CALL conch_fence_advance('r', 6)
 		a: START TRANSACTION
 		a: postgres.check r 5 => is stale`,
+	"a table has one lock": `
+		a: CALL conch_fence_protect('orders', 'second') => already protected by "r"
+		a: CALL conch_fence_protect('orders', 'r')
+		b: SET conch.token = 5; INSERT INTO orders VALUES (1)
+		a: DROP TRIGGER conch_fence ON orders; CALL conch_fence_protect('orders', 'second')
+		b: INSERT INTO orders VALUES (1) => ZC002`,
 	"shards": `
-		a: CALL conch_fence_protect('orders', 'orders/*')
+		a: DROP TRIGGER conch_fence ON orders; CALL conch_fence_protect('orders', 'orders/*')
 		a: CALL conch_fence_advance('orders/0', 10)
 		a: CALL conch_fence_advance('orders/1', 11)
 		a: CALL conch_fence_advance('orders/1/deeper', 12)
@@ -107,7 +113,7 @@ var routineTraps = map[string]string{
 		a: INSERT INTO orders VALUES (1) => ZC001
 		b: INSERT INTO orders VALUES (1)`,
 	"a holder has one shard of a table": `
-		a: CALL conch_fence_protect('orders', 'orders/*')
+		a: DROP TRIGGER conch_fence ON orders; CALL conch_fence_protect('orders', 'orders/*')
 		a: advance orders/0 10
 		a: advance orders/0 10
 		a: advance orders/1 10 => ZC004
@@ -117,7 +123,7 @@ var routineTraps = map[string]string{
 		b: advance orders/1 11 => ZC004
 		b: advance orders/1 12`,
 	"the shards of a table are in one cell": `
-		a: CALL conch_fence_protect('orders', 'orders/*')
+		a: DROP TRIGGER conch_fence ON orders; CALL conch_fence_protect('orders', 'orders/*')
 		a: CALL conch_fence_advance('orders/0', 10, 'lock of cell a')
 		a: CALL conch_fence_advance('orders/0', 11, 'lock of cell a')
 		a: CALL conch_fence_advance('orders/1', 10, 'lock of cell b') => ZC007

@@ -202,6 +202,21 @@ BEGIN
   RETURN coalesce(@schema@.conch_fence_root((SELECT min(inhparent) FROM pg_inherits WHERE inhrelid = member)), member::regclass);
 END $$;
 
+-- Internal: lists a table and all its descendants, each with the resource that protects it, or NULL.
+CREATE OR REPLACE FUNCTION conch_fence_members(target oid) RETURNS TABLE (member regclass, resource text)
+LANGUAGE sql STABLE AS $$
+  WITH RECURSIVE tree (id) AS (SELECT target UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
+  SELECT id::regclass, convert_from(substr(tgargs, 1, length(tgargs) - 1), getdatabaseencoding())
+  FROM tree LEFT JOIN pg_trigger ON tgrelid = id AND tgname = 'conch_fence' AND tgnargs = 1
+$$;
+
+-- Internal: returns the statements that take a table and its descendants from all other resources, or an empty string.
+CREATE OR REPLACE FUNCTION conch_fence_drop_others(target oid, resource_name text) RETURNS text
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$ -- With this path, each name prints with its schema.
+  SELECT coalesce(string_agg(format('DROP TRIGGER conch_fence ON %s; ', member), '' ORDER BY member), '')
+  FROM @schema@.conch_fence_members(target) WHERE resource <> resource_name
+$$;
+
 -- Lists the reasons why a stale holder could write to a protected table. The resource is NULL if a problem affects all resources.
 CREATE OR REPLACE FUNCTION conch_fence_problems() RETURNS TABLE (name text, resource text, problem text, remedy text)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$ -- With this path, each name prints with its schema.
@@ -219,11 +234,12 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$ --
   SELECT id::text, resource, 'its trigger is disabled', format('ALTER TABLE %s ENABLE TRIGGER conch_fence', id)
   FROM protected WHERE tgenabled NOT IN ('O', 'A')
   UNION ALL
-  SELECT id::text, resource, problem,
+  SELECT id::text, resource, problem, @schema@.conch_fence_drop_others(@schema@.conch_fence_root(inhparent), resource) ||
     format('CALL %s(%L, %L)', $name$@schema@.conch_fence_protect$name$, @schema@.conch_fence_root(inhparent), resource)
   FROM relatives WHERE (id, resource) NOT IN (SELECT id, resource FROM protected)
   UNION ALL
   SELECT id::text, resource, 'it checks the fences of a second installation, in the schema ' || pronamespace::regnamespace,
+    @schema@.conch_fence_drop_others(@schema@.conch_fence_root(id), resource) ||
     format('CALL %s(%L, %L)', $name$@schema@.conch_fence_protect$name$, @schema@.conch_fence_root(id), resource)
   FROM protected JOIN pg_proc ON pg_proc.oid = tgfoid WHERE pronamespace <> $name$@schema@$name$::regnamespace
   UNION ALL
@@ -301,10 +317,10 @@ BEGIN
       RAISE WARNING 'fence: "%": the table % was replaced, and accepted stale writes until now', resource_name, lost.name
         USING HINT = 'Reload it with TRUNCATE, or call conch_fence_protect in the transaction that replaces it.';
     EXCEPTION WHEN OTHERS THEN
-      remedy := format('As the owner of the table, run: CALL conch_fence_protect(%1$L, %2$L). '
+      remedy := format('As the owner of the table, run: %4$sCALL conch_fence_protect(%1$L, %2$L). '
         'To leave it unprotected, run: UPDATE conch_fence SET tables = tables - %3$L',
         (SELECT CASE relkind WHEN 'v' THEN 'TABLE_BEHIND_THE_VIEW' ELSE lost.name END FROM pg_class WHERE oid = lost.replacement),
-        lost.entry ->> 'resource', lost.name);
+        lost.entry ->> 'resource', lost.name, @schema@.conch_fence_drop_others(lost.replacement, lost.entry ->> 'resource'));
       IF must_succeed THEN
         RAISE 'fence: "%": the table % was replaced, and cannot be protected again: %', resource_name, lost.name, SQLERRM
           USING ERRCODE = 'ZC008', HINT = remedy;
@@ -498,12 +514,13 @@ BEGIN
 END $$;
 
 -- Makes a table and its existing partitions reject writes unless the connection has the newest token of the resource.
--- The resource PREFIX/* stands for every resource directly under PREFIX.
+-- The resource PREFIX/* stands for every resource directly under PREFIX. A table has only one resource.
 CREATE OR REPLACE PROCEDURE conch_fence_protect(target regclass, resource_name text)
 LANGUAGE plpgsql AS $$
 DECLARE
   member regclass;
   members oid[];
+  taken record;
   reference record;
 BEGIN
   PERFORM @schema@.conch_fence_validate(resource_name, 1);
@@ -513,10 +530,14 @@ BEGIN
   ELSIF EXISTS (SELECT FROM pg_inherits WHERE inhrelid = target) THEN
     RAISE 'fence: % can be written through its parent table: protect the parent', target USING ERRCODE = 'ZC004';
   END IF;
-  FOR member IN
-    WITH RECURSIVE tree (id) AS (SELECT target::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
-    SELECT id FROM tree
-  LOOP
+  EXECUTE format('LOCK TABLE %s IN SHARE ROW EXCLUSIVE MODE', target); -- A concurrent call must see the triggers of this call.
+  SELECT * INTO taken FROM @schema@.conch_fence_members(target) WHERE resource <> resource_name LIMIT 1;
+  IF FOUND THEN
+    RAISE 'fence: "%": % is already protected by "%", and a table can have only one lock', resource_name, taken.member, taken.resource
+      USING ERRCODE = 'ZC004', HINT = format('Use that lock. To move the table instead, run in one transaction: %sCALL %s(%L, %L)',
+        @schema@.conch_fence_drop_others(target, resource_name), $name$@schema@.conch_fence_protect$name$, target, resource_name);
+  END IF;
+  FOR member IN SELECT tree.member FROM @schema@.conch_fence_members(target) AS tree LOOP
     EXECUTE format('CREATE OR REPLACE TRIGGER conch_fence BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s '
       'FOR EACH STATEMENT EXECUTE FUNCTION %s(%L)', member, $name$@schema@.conch_fence_trigger$name$, resource_name);
     members := members || member::oid;
@@ -547,7 +568,7 @@ BEGIN
     WHERE oid = $name$@schema@.conch_fence_advance(text, bigint, text)$name$::regprocedure
   LOOP
     EXECUTE 'GRANT EXECUTE ON FUNCTION conch_fence_disconnect, conch_fence_root, conch_fence_problems, conch_fence_is_protected, '
-      'conch_fence_current_tables TO ' || holder;
+      'conch_fence_current_tables, conch_fence_members, conch_fence_drop_others TO ' || holder;
   END LOOP;
 END $$;
 
