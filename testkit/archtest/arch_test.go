@@ -22,6 +22,7 @@ var direction = []struct {
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/secretfile", nil, "every package may import it"},
 	{"internal/clusterurl", nil, "every package may import it"},
+	{"internal/nodeuri", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/sleep", nil, "every package may import it"},
 	{"internal/textfile", nil, "every package may import it"},
@@ -359,7 +360,7 @@ func TestEmbeddedNodeAndClientDoNotLinkPgx(t *testing.T) {
 var importableByAll = []string{
 	"internal/bounds", "internal/clusterurl", "internal/errcode", "internal/memorybudget", "internal/ordered", "internal/secretfile",
 	"internal/shellcmd", "internal/sleep", "internal/slowlink",
-	"internal/textfile",
+	"internal/nodeuri", "internal/textfile",
 }
 
 // forbidden says why the package at path, below the module, may not import a

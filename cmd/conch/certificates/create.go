@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/conch-lock/conch/internal/nodeuri"
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
@@ -101,7 +102,7 @@ func nodeTemplate(cluster, name string, hosts []string) *x509.Certificate {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:        []*url.URL{{Scheme: "conch", Host: cluster, Path: "/node/" + name}},
+		URIs:        []*url.URL{nodeuri.New(cluster, name)},
 	}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {

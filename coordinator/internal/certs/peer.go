@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/nodeuri"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -48,7 +48,7 @@ func (c PeerVerifier) VerifyAsker(name string, addresses []string, state tls.Con
 	if slices.ContainsFunc(addresses, func(address string) bool { return c.verifyHost(name, address, state.PeerCertificates) == nil }) {
 		return nil
 	}
-	return fmt.Errorf("the certificate lacks the URI %s, and is valid for no known node's host", nodeURI(c.Cluster, name))
+	return fmt.Errorf("the certificate lacks the URI %s, and is valid for no known node's host", nodeuri.New(c.Cluster, name))
 }
 
 // verifyHost returns an error unless a certificate chain would be valid when this node dials an address.
@@ -72,15 +72,10 @@ func (c PeerVerifier) verifyHost(name, address string, chain []*x509.Certificate
 }
 
 func checkNodeURIs(nodes []string, cluster, node string) error {
-	if own := nodeURI(cluster, node); !slices.Contains(nodes, own) {
+	if own := nodeuri.New(cluster, node).String(); !slices.Contains(nodes, own) {
 		return fmt.Errorf("the certificate is for %s, but node %q needs a certificate for %s", strings.Join(nodes, ", "), node, own)
 	}
 	return nil
-}
-
-// nodeURI returns the URI that identifies a node in a certificate.
-func nodeURI(cluster, node string) string {
-	return (&url.URL{Scheme: "conch", Host: cluster, Path: "/node/" + node}).String()
 }
 
 // nodeURIs lists the URIs of nodes in a certificate.

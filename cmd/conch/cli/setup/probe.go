@@ -19,6 +19,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/clusterurl"
+	"github.com/conch-lock/conch/internal/nodeuri"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -154,7 +155,7 @@ func (p prober) probePeerOnce(ctx context.Context, address string) (s hostState)
 	leaf := state.PeerCertificates[0]
 	s = hostState{isRunning: true, name: leaf.Subject.CommonName}
 	if len(leaf.URIs) > 0 {
-		s.cluster = leaf.URIs[0].Host
+		s.cluster = nodeuri.Cluster(leaf.URIs[0])
 	}
 	s.PeerView, err = coordinator.AskMembers(ctx, p.tls, s.cluster, address)
 	switch {
