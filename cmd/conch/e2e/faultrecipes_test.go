@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/testkit/docexamples"
 	"github.com/conch-lock/conch/testkit/tier"
@@ -124,7 +125,7 @@ func TestDatabaseMigrationRecipeCompletesOncePerVersion(t *testing.T) {
 		m.wantHistory("begin-v2 begin-v2 end-v2 server")
 	})
 	scenario("killed halfway", func(m migration) {
-		m.script = "unset CONCH_TTL\n" + m.script // The next replica waits for the default TTL at most.
+		m.script = strings.Replace(m.script, "--ttl 2m", "--ttl 10s", 1) // The next replica waits for the TTL at most.
 		first, second := m.startTwoReplicas("v3")
 		must(m.T, syscall.Kill(-first.Process.Pid, syscall.SIGKILL))
 		m.wantExit(first, 128+int(syscall.SIGKILL))
@@ -134,8 +135,23 @@ func TestDatabaseMigrationRecipeCompletesOncePerVersion(t *testing.T) {
 		m.waitForAll(m.startReplica("v3"))
 		m.wantHistory("begin-v3 begin-v3 end-v3 server server")
 	})
+	scenario("outage longer than the default TTL", func(m migration) {
+		m.script = "unset CONCH_TTL\n" + m.script
+		m.run("touch block")
+		replica := m.startReplica("v4")
+		m.awaitCalls(1)
+		// The outage lasts until it has stopped a command with the default TTL.
+		control := m.startShell("unset CONCH_TTL\nconch lock control -- sh -c 'echo control >>calls; exec sleep 600'")
+		m.awaitCalls(2)
+		must(m.T, c.KillAll())
+		m.wantExit(control, 70)
+		must(m.T, c.Start(timeoutContext(m.T, time.Minute)))
+		m.run("rm block")
+		m.waitForAll(replica)
+		m.wantHistory("begin-v4 control end-v4 server")
+	})
 	scenario("unreadable key", func(m migration) {
-		m.run(`conch auth enable --out admin.token --data-dir ` + c.Nodes()[0].Data + `
+		m.run(`conch auth enable --now --out admin.token --data-dir ` + c.Nodes()[0].Data + `
 			export CONCH_CREDENTIAL_FILE=admin.token
 			conch auth credential create shop --out shop.token && conch auth grant add client shop --exactly shop/migrate`)
 		m.script = "export CONCH_CREDENTIAL_FILE=shop.token\nconch lock shop/migrate -- true || exit 2\n" + m.script

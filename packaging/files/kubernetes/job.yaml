@@ -18,7 +18,8 @@ spec:
         - name: migrate
           # Your application's image, with: COPY --from=conch:VERSION /usr/bin/conch /usr/bin/conch
           image: app
-          command: [conch, lock, app/migrate, --, /app/migrate]
+          # With this TTL, the command survives a Conch outage of a minute.
+          command: [conch, lock, app/migrate, --ttl, 2m, --, /app/migrate]
           env:
             - name: CONCH_URL
               valueFrom:
