@@ -1,5 +1,7 @@
 package rbac
 
+import "strings"
+
 // Runs is the key prefix of the run records of periodic jobs: the job with the lock NAME stores its record at once/NAME.
 const Runs = "once/"
 
@@ -40,4 +42,13 @@ func (h *Permissions) ReadableJobs() (jobs []Range) {
 		}
 	}
 	return jobs
+}
+
+// JobQuotaPath returns the path that contains the records of the jobs under a quota's path. It returns false if the quota needs no
+// second one: a single identity has no key limits, the root path covers all keys, and a path under Runs covers records itself.
+func JobQuotaPath(path string) (string, bool) {
+	if path == Everybody || !strings.HasSuffix(path, "/") || strings.HasPrefix(path, Runs) {
+		return "", false
+	}
+	return Runs + path, true
 }

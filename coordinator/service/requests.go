@@ -93,7 +93,7 @@ var requestTable = []requestSpec{
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).whoAmI, needsNoPermission)},
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).listRights, accessForListRights)},
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).reportDenials, needsObserveAnyIdentity[api.ReportRefusalsRequest])},
-	{requestHandler: commandHandler(decodeChangeRights, encodeChangeRights)},
+	{requestHandler: withJobQuotas(commandHandler(decodeChangeRights, encodeChangeRights))},
 	{requestHandler: localHandler(loginHandlerOf, (*loginHandler).login, needsNoPermission)},
 	{requestHandler: localHandler(auditHandlerOf, (*auditHandler).readEvents, accessForAudit)},
 	{requestHandler: authenticateHandler()},

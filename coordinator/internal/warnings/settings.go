@@ -8,7 +8,6 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/internal/health"
-	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
@@ -63,7 +62,7 @@ func ForJobQuotas(cell string, t *rbac.Table) (list []Warning) {
 	omitted := 0
 	t.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
 		q := x.(*rbac.Quota)
-		records, needsQuota := jobrecord.QuotaPath(q.Of)
+		records, needsQuota := rbac.JobQuotaPath(q.Of)
 		switch {
 		case !needsQuota || !limitsKeys(q) || areRecordsLimited(t, records):
 		case len(list) == MaxPerKind:
@@ -85,7 +84,7 @@ func ForJobQuotas(cell string, t *rbac.Table) (list []Warning) {
 // areRecordsLimited reports whether a path of job records, or a path above it, has key limits. A quota on all job records does not
 // count, because one team could exhaust it for the others.
 func areRecordsLimited(t *rbac.Table, records string) bool {
-	for path := records; len(path) > len(jobrecord.KeyPrefix); path = rbac.Wider(path) {
+	for path := records; len(path) > len(rbac.Runs); path = rbac.Wider(path) {
 		if limitsKeys(t.Quota(path)) {
 			return true
 		}
