@@ -54,16 +54,22 @@ func (n serviceAdapter) Warnings(c service.Caller, then func([]*api.Look)) {
 	}
 	part := n.s.visiblePart(c.(*authn.Caller))
 	details := n.s.auth.Allows(c.(*authn.Caller), rbac.ToAll(rbac.Cluster, rbac.Observe))
-	var quotas []*api.Look
+	var own []warnings.Warning
+	if details && n.s.name == DefaultCell {
+		own = n.s.regrowth.Warnings(n.s.cell.Machine(), n.s.cfg.initialNames, n.s.loop.Group.Status().Members)
+	}
+	if n.s.waitsAfterRestore.Load() {
+		own = append(own, warnings.Warning{Kind: "restore", Text: n.s.restoreWaitReason()})
+	}
 	if n.s.auth.Allows(c.(*authn.Caller), rbac.ToAll(rbac.Identities, rbac.Observe)) {
-		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights()))
+		own = append(own, warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights())...)
 	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop
 		list := n.s.page.Warnings(ctx, part)
 		if monitor := n.s.cfg.health; monitor != nil {
 			list = monitor.Warnings(ctx, n.s.name, details, list)
 		}
-		n.s.loop.Post(func() { then(append(list, quotas...)) })
+		n.s.loop.Post(func() { then(append(list, warnings.Messages(own)...)) })
 	})
 }
 

@@ -118,7 +118,11 @@ func TestBackupFromFollowerIsCompleteAndRestoreEndsOldSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { stopServer(t, s) })
+		started := time.Now()
 		waitReady(t, s)
+		if took := time.Since(started); took < 15500*time.Millisecond {
+			t.Errorf("the restored node was ready after %v, want at least the default TTL and lock delay", took)
+		}
 		client := connectClient(t, s.ClientAddress())
 		if r := client.callRelease(session, 2, "held", held.Token); r.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
 			t.Errorf("a release by the old session got %v after the restore, want SESSION_NOT_FOUND", r)

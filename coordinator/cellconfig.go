@@ -43,6 +43,7 @@ type cellSettings struct {
 	idleTimeout, timeSlice                    time.Duration
 	maxBackupMemory                           int64
 
+	initialNames   []string // the names in InitialCluster
 	exposedAddress string   // see Config.exposedAddress
 	exposure       Exposure // see Config.effectiveExposure
 }

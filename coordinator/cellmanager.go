@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/backup"
 	"github.com/conch-lock/conch/coordinator/internal/capacity"
+	"github.com/conch-lock/conch/coordinator/internal/datadir"
 	"github.com/conch-lock/conch/coordinator/internal/sysinfo"
 	"github.com/conch-lock/conch/coordinator/internal/taskgroup"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -312,7 +313,7 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 	cfg.connectionLosses = func(id raftnode.NodeID) uint64 { return mgr.defaultConfig.connectionLosses(mgr.host.NodeOf(id)) }
 	cfg.connected = func(id raftnode.NodeID) bool { return mgr.defaultConfig.connected(mgr.host.NodeOf(id)) }
 	server := newCellServerWithHTTP(tasks.Context(), cfg)
-	config.Machine = server.raftMachine()
+	config.Machine, config.ElectionDelay = server.raftMachine(), server.beginRestoreWait()
 	group, err := mgr.host.StartGroup(config)
 	if err != nil {
 		tasks.Stop()
@@ -342,6 +343,9 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 func (mgr *cellManager) initialState(c *machine.CellRow) (*machine.Machine, error) {
 	if c.Backup == 0 {
 		return machine.InitialState(mgr.defaultConfig.Limits, c)
+	}
+	if err := datadir.MarkRestored(mgr.defaultConfig.FS, mgr.defaultConfig.DataDir, c.Name); err != nil {
+		return nil, err
 	}
 	return mgr.uploads.InitialState(c)
 }

@@ -93,6 +93,9 @@ func (s *cellServer) replicaReport() *api.CellReplica {
 
 // checkReady returns nil if this replica has caught up with a leader, and otherwise its state and the reason.
 func (s *cellServer) checkReady(ctx context.Context) error {
+	if s.waitsAfterRestore.Load() {
+		return gateError("starting: " + s.restoreWaitReason())
+	}
 	err := s.confirmLinearizableRead(ctx)
 	if state := s.nodeState(); err != nil && !state.Healthy() {
 		if trouble := s.loop.Group.Status().Trouble; trouble != "" {

@@ -54,7 +54,7 @@ func (s *cellServer) installGate() func(service.Caller) *api.Error {
 	}
 }
 
-// gateError is the reason why a node that shuts out other machines is not ready. Every client may read it.
+// gateError is the reason why a node that shuts out clients is not ready. Every client may read it.
 type gateError string
 
 func (e gateError) Error() string { return string(e) }

@@ -37,10 +37,8 @@ func (s *Server) logIfMembersDiffer() {
 		slices.Sort(list)
 		return strings.Join(slices.Compact(list), ", ") // a node and its replacement have the same name
 	}
-	var listed, members []string
-	for _, m := range s.cfg.InitialCluster {
-		listed = append(listed, m.Name)
-	}
+	listed := s.cfg.initialNames()
+	var members []string
 	for _, m := range s.defaultCell.loop.Group.Status().Members {
 		members = append(members, m.Name)
 	}

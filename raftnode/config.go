@@ -38,6 +38,9 @@ type GroupConfig struct {
 	// FilterSnapshot, if not nil, wraps the content of each snapshot from a leader before it is written to the disk. An error of
 	// the returned reader rejects the snapshot.
 	FilterSnapshot func(content io.Reader) io.Reader
+	// ElectionDelay is how long the only voter of a group waits after its start before it elects itself. The group has no leader
+	// meanwhile, so it commits nothing and adds no member. A group with several voters ignores the delay.
+	ElectionDelay time.Duration
 	// Tuning holds size limits and timeouts. The zero value selects the defaults.
 	Tuning Tuning
 }

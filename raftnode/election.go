@@ -140,3 +140,13 @@ func (l *leadership) campaignIfDue(now time.Duration) {
 	l.postponeCampaign(now)
 	_ = l.node.Campaign() // fails only where an election is impossible anyway
 }
+
+// campaignAlone elects the only voter of a group if the time at has come, and otherwise leaves the election pending.
+func (l *leadership) campaignAlone(now, at time.Duration) {
+	if now < at {
+		l.soleVoterCampaignAt = at
+		return
+	}
+	l.soleVoterCampaignAt = 0
+	_ = l.node.Campaign() // fails only where an election is impossible anyway
+}

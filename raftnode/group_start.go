@@ -125,6 +125,7 @@ func (g *Group) replicaConfig() ReplicaConfig {
 		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
 		RoundTrip:      g.roundTrip,
+		ElectionDelay:  g.cfg.ElectionDelay,
 		Tuning:         g.cfg.Tuning,
 		Rand:           g.rand,
 		Background:     g.runInBackground,

@@ -24,6 +24,9 @@ type leadership struct {
 	yielding bool            // this replica's current pre-vote gives way to another node's; see yieldToRival
 	transfer *leaderTransfer // the transfer in progress, or nil
 	disk     slowDiskDetector
+
+	// soleVoterCampaignAt is when a single voter with an ElectionDelay elects itself. It is 0 if no such election is pending.
+	soleVoterCampaignAt time.Duration
 }
 
 // updateRole copies the role and the leader from the soft state of a Ready. newTerm says whether the term has changed too. It

@@ -52,6 +52,8 @@ type ReplicaConfig struct {
 	MembersChanged func(members []Member, removed []NodeID)
 	// RoundTrip, if not nil, returns the round-trip time to a member without queueing delays, or 0 if it is unknown.
 	RoundTrip func(NodeID) time.Duration
+	// ElectionDelay delays the first election of a single voter; see GroupConfig.
+	ElectionDelay time.Duration
 	// Tuning holds size limits and timeouts.
 	Tuning Tuning
 	// Rand provides the replica's own random numbers. Election timeouts inside raft come from crypto/rand.Reader.

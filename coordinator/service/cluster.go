@@ -76,7 +76,7 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 			switch w.GetWhat() { // scripts take any entry of Looks for an unhealthy cluster
 			case "job", "election", "monitoring", "denied":
 				r.JobWarnings = append(r.JobWarnings, w)
-			case "job-quota", "plaintext", "zone-name", "leader-changes", "client-ca":
+			case "initial-cluster", "job-quota", "plaintext", "zone-name", "leader-changes", "client-ca":
 				r.ConfigWarnings = append(r.ConfigWarnings, w)
 			default:
 				r.Looks = append(r.Looks, w)

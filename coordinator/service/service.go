@@ -13,7 +13,7 @@ import (
 )
 
 // Config holds the dependencies and settings of a Service. All fields are required except Cells, Platform, StaleChanged, PlanRun,
-// CheckGate and ExplainShortage.
+// CheckGate, CheckWaiting and ExplainShortage.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -39,6 +39,8 @@ type Config struct {
 	Log      Log
 	// CheckGate returns an error for a caller that the node shuts out while permissions are not enforced. Any goroutine may call it.
 	CheckGate func(Caller) *api.Error
+	// CheckWaiting returns an error while the cell deliberately has no leader.
+	CheckWaiting func() *api.Error
 	// ExplainShortage returns the error message for a request that is rejected because the named node is low on memory.
 	ExplainShortage func(node string) string
 	// StaleChanged is called when the node becomes stale, and when it is up to date again. See [StaleAfter].

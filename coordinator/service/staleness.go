@@ -84,6 +84,11 @@ func (s *stalenessDetector) setStale(stale bool) {
 // outOfSyncError returns the error with which a node that is stale or is no member rejects requests at once, and otherwise nil.
 // During an ordinary failover the node is not stale yet, and holds requests.
 func (l *eventLoop) outOfSyncError() *api.Error {
+	if l.cfg.CheckWaiting != nil {
+		if e := l.cfg.CheckWaiting(); e != nil {
+			return e
+		}
+	}
 	switch index, _ := l.cell.Applied(); {
 	case index == 0 && l.cell.Leader() == 0:
 		e := apierror.New(api.Code_NO_LEADER, "this node has no leader, because it has not joined a cluster yet: retry on another node")

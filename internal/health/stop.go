@@ -249,7 +249,7 @@ func (c *Cell) isQuorum(voters []string) bool {
 	return isMajority(len(voters), c.voters) && (c.voters <= len(c.assignedNodes) || isMajority(staying, len(c.assignedNodes)))
 }
 
-func (c *Cell) isSmall() bool { return max(c.voters, len(c.assignedNodes)) < minTolerantVoters }
+func (c *Cell) isSmall() bool { return max(c.voters, len(c.assignedNodes)) < MinTolerantVoters }
 
 // leaderTerm returns the term of the cell's leader, or 0 if there is no leader.
 func (c *Cell) leaderTerm() uint64 {

@@ -73,7 +73,7 @@ func (z Zones) Critical(voters []string) (zones []string) {
 
 // AvoidablyCritical is like [Zones.Critical], but returns nothing if there are too few zones or voters for any placement to help.
 func (z Zones) AvoidablyCritical(voters []string) []string {
-	if !z.CanTolerateLoss() || len(voters) < minTolerantVoters {
+	if !z.CanTolerateLoss() || len(voters) < MinTolerantVoters {
 		return nil
 	}
 	return z.Critical(voters)

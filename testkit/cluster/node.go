@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +26,8 @@ type Node struct {
 	LogFile  string   // the file that collects the standard error of all the node's processes
 	Env      []string // additional environment variables, as NAME=VALUE; may be changed before Start
 	Members  string   // the value of --initial-cluster, or empty to omit the flag; may be changed before Start
+	// WaitsAfterRestore keeps the wait of a restored or recovered cell for old lock holders. Otherwise Start removes it to save time.
+	WaitsAfterRestore bool
 
 	extraArgs   []string      // additional arguments of conch serve
 	hostCommand []string      // the command prefix that runs a program on the node's host
@@ -48,6 +52,9 @@ func (n *Node) Start() error {
 	defer n.mu.Unlock()
 	if n.process != nil && !isClosed(n.process.done) {
 		return fmt.Errorf("node %s runs already", n.Name)
+	}
+	if err := n.skipRestoreWait(); err != nil {
+		return fmt.Errorf("node %s: %w", n.Name, err)
 	}
 	log, err := os.OpenFile(n.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -110,6 +117,18 @@ func (n *Node) Start() error {
 		close(r.done)
 	}()
 	return nil
+}
+
+// skipRestoreWait removes the marks of restored cells from the data directory, unless WaitsAfterRestore is set.
+func (n *Node) skipRestoreWait() error {
+	if n.WaitsAfterRestore {
+		return nil
+	}
+	marks, err := fs.Glob(os.DirFS(n.Data), "cells/*/restored")
+	for _, mark := range marks {
+		err = errors.Join(err, os.Remove(filepath.Join(n.Data, mark)))
+	}
+	return err
 }
 
 // Ready waits until the process has reported that it serves requests.

@@ -90,10 +90,16 @@ func (f *foregroundNodes) awaitHealthy(machine string, nodes int) {
 	waitFor(f.t, want+"s healthy on "+machine, func() bool { return strings.Contains(f.on(machine, "status", "--check"), want) })
 }
 
-// awaitRecorded waits until a node's data directory lists the given number of members, which it does within a second.
+// awaitRecorded waits until a cluster is healthy, and a node's data directory lists its members.
 func (f *foregroundNodes) awaitRecorded(machine string, nodes int) {
 	f.t.Helper()
 	f.awaitHealthy(machine, nodes)
+	f.awaitMembersFile(machine, nodes)
+}
+
+// awaitMembersFile waits until a node's data directory lists the given number of members, which it does within a second.
+func (f *foregroundNodes) awaitMembersFile(machine string, nodes int) {
+	f.t.Helper()
 	waitFor(f.t, "the file of members on "+machine, func() bool {
 		return strings.Count(fileText(f.dir, machine+"/data/members"), `"name"`) == nodes
 	})

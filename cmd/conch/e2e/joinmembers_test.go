@@ -34,7 +34,7 @@ func TestJoinTakesNoMembersNameAndLearnsClusterName(t *testing.T) {
 	t.Parallel()
 	f, hosts, secret := newForegroundNodes(t), []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}, certificates.NewSecret()
 	must(t, os.Mkdir(filepath.Join(f.dir, "a"), 0o700))
-	must(t, os.WriteFile(filepath.Join(f.dir, "a/conch.toml"), []byte("cluster = 'prod'\n"), 0o644))
+	must(t, os.WriteFile(filepath.Join(f.dir, "a/conch.toml"), []byte("cluster = 'münchen.'\n"), 0o644))
 	f.start("join", "a", "n1", secret, hosts[0])
 	f.awaitHealthy("a", 1)
 	killB := f.start("join", "b", "n2", secret, hosts...)
@@ -51,7 +51,7 @@ func TestJoinTakesNoMembersNameAndLearnsClusterName(t *testing.T) {
 	f.start("join", "b", "n2", secret, hosts...)
 	f.start("join", "d", "n4", secret, hosts[0], "n4=127.0.0.5")
 	f.awaitHealthy("d", 4)
-	if got := fileText(f.dir, "d/conch.toml"); !strings.Contains(got, `cluster = "prod"`) || !strings.Contains(got, "n3=127.0.0.4:") {
+	if got := fileText(f.dir, "d/conch.toml"); !strings.Contains(got, `cluster = "münchen."`) || !strings.Contains(got, "n3=127.0.0.4:") {
 		t.Errorf("the settings of the new node are %q, want the cluster's name and all its members", got)
 	}
 }
@@ -106,8 +106,13 @@ func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
 	f.on("a", "snapshot", "save", "backup")
 	kill()
 	f.on("a", "snapshot", "restore", "backup", "--data-dir", "b/data", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
+	awaitRestoredNode := func() { // The cluster is not healthy while the second node is missing.
+		waitFor(t, "the settings of b", func() bool { return fileText(f.dir, "b", "conch.toml") != "" })
+		waitFor(t, "the restored node to serve", func() bool { return strings.Contains(f.on("b", "status"), "1 of 1 node healthy") })
+		f.awaitMembersFile("b", 1)
+	}
 	kill = f.start("join", "b", "n1", mistyped, hosts...)
-	f.awaitRecorded("b", 1)
+	awaitRestoredNode()
 	f.checkRefused("stop the node first", "join", "b", "n1", secret, hosts...)
 	kill()
 	setSecretAge := func(age time.Duration) {
@@ -117,7 +122,7 @@ func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
 	f.checkRefused("belongs to a cluster with another secret", "join", "b", "n1", secret, hosts...)
 	setSecretAge(time.Hour)
 	kill = f.start("join", "b", "n1", secret, hosts...)
-	f.awaitRecorded("b", 1)
+	awaitRestoredNode()
 	must(t, f.lock(url, "billing/x"))
 	if got := fileText(f.dir, "b/secret.replaced-1"); got != mistyped+"\n" {
 		t.Errorf("the file of the replaced secret has %d bytes, want the mistyped secret", len(got))

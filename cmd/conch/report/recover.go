@@ -29,7 +29,6 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 	if p.JSON {
 		return p.recoveredJSON(r, b, nil, dir)
 	}
-	hold := formatLongestHold(b)
 	others := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return name == r.Name })
 	return p.Line("%s", strings.Join([]string{
 		fmt.Sprintf("%s is now the only member, with %s, up to term %d, index %d", Escape(r.Name), Count(r.Keys, "key"), b.Term, b.Index),
@@ -37,7 +36,7 @@ func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, membe
 		"",
 		"Next:",
 		"1. Stop " + strings.Join(others, ", ") + " permanently: they cannot rejoin with their old data.",
-		"2. Wait for the TTL plus the lock delay of the previous lock holders" + hold + ".",
+		"2. " + strings.Join(holdersStep("This node", b.LongestHold), "\n   "),
 		"3. Start " + Escape(r.Name) + " with its usual settings. It runs as a single-node cluster.",
 		"4. Start the other nodes with empty data directories, and add each: conch members add NAME HOST:PORT.",
 		"   Nodes that run with --rejoin are added automatically.",
@@ -56,13 +55,6 @@ func (p *Printer) recoveredJSON(r coordinator.Restored, b *coordinator.Backup, h
 		LongestHoldMillis int64                    `json:"longest_hold_ms"`
 		Hosted            []coordinator.HostedCell `json:"hosted,omitempty"`
 	}{r, b.Cell, b.Term, b.Index, dir, filepath.Join(dir, coordinator.KeptDir), b.LongestHold.Milliseconds(), hosted})
-}
-
-func formatLongestHold(b *coordinator.Backup) string {
-	if b.LongestHold == 0 {
-		return ""
-	}
-	return " (at most " + Duration(b.LongestHold) + ")"
 }
 
 // RecoveredInPlace is Recovered for one cell of a cluster whose other cells are unchanged. b is the state before the recovery.
@@ -100,7 +92,8 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	case len(hosted) > 0:
 		step("Recover each other cell that has lost half of its nodes or more:", hosted...)
 	}
-	step(fmt.Sprintf("Wait for the TTL plus the lock delay of the previous lock holders in %s%s.", cell, formatLongestHold(b)))
+	wait := holdersStep("Cell "+cell, b.LongestHold)
+	step(wait[0], wait[1:]...)
 	step("Start " + node + " with its usual settings. Run conch cells ls, and recover any cell that still has no leader.")
 	step("Start each lost node with an empty data directory, and run: conch members replace NAME",
 		"The replicas of all cells on that node are rebuilt. For a node that never returns, use conch members drain and remove.")

@@ -130,11 +130,12 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 func holdersStep(subject string, longestHold time.Duration) []string {
 	hold := ""
 	if longestHold > 0 {
-		hold = " (in the backup, at most " + Duration(longestHold) + ")"
+		hold = " (in the restored data, at most " + Duration(longestHold) + ")"
 	}
 	return []string{
-		subject + " does not know the locks acquired after the backup. Wait for the TTL plus the lock delay of",
-		"their holders" + hold + ".",
+		fmt.Sprintf("%s serves no client for its first %v, so that old lock holders can stop. Wait for holders",
+			subject, coordinator.RestoreWait),
+		"whose TTL plus lock delay is longer" + hold + ".",
 	}
 }
 

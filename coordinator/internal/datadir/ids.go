@@ -1,5 +1,5 @@
 // Package datadir has the IDs that mark a data directory, and the small files that the server keeps there beside the Raft log:
-// the boot counter and a pending reset of the administrator.
+// the boot counter, the mark of a restored cell, and a pending reset of the administrator.
 package datadir
 
 import (

@@ -33,9 +33,9 @@ out a network partition yourself.
 Writes that had not reached this node are lost, even if they were acknowledged. If several nodes
 survive, choose the node with the highest Raft term, or on a tie the highest index (see --dry-run).
 
-Recovery ends all sessions. A lock that was held stays unavailable for its holder's TTL plus the lock
-delay. If the clocks are correct, new fencing tokens are higher than all earlier tokens. The old data
-is kept in the subdirectory before-recovery.
+Recovery ends all sessions, and the cell serves no client for its first 15.5 s. If the clocks are
+correct, new fencing tokens are higher than all earlier tokens. The old data is kept in the
+subdirectory before-recovery.
 
 In a cluster with several cells, only the selected cell (--cell) is recovered; the other cells are
 unchanged. Run the command once for each cell that has lost its quorum. You can recover the default
