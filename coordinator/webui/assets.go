@@ -37,8 +37,8 @@ type asset struct {
 	plain, gzipped    []byte
 }
 
-// scriptFiller matches the comments of a script, which are a quarter of the download, and its indentation. No line within a template
-// literal may start like a comment, and no literal may contain " // ".
+// scriptFiller matches the comments of a script or style sheet, which are a quarter of the download, and its indentation. No line within a
+// template literal may start like a comment, and no literal may contain " // ".
 var scriptFiller = regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)|^ +| // .*|/\*\* @type .*?\*/ `)
 
 // blankComments removes what scriptFiller matches. Line numbers do not change.
@@ -60,7 +60,7 @@ var readAssets = sync.OnceValue(func() map[string]asset {
 		if err != nil {
 			panic(err) // the file is embedded in the binary
 		}
-		if path.Ext(name) == ".js" {
+		if ext := path.Ext(name); ext == ".js" || ext == ".css" {
 			b = blankComments(b)
 		}
 		var small bytes.Buffer
