@@ -74,6 +74,22 @@ func TestActionIsNotReportedAsDoneBeforeItIs(t *testing.T) {
 			waitForText(tab, "No response from the node. The action may have succeeded"),
 		)
 	})
+	w.run("a run and a pause whose responses are lost", func(w *uiHarness) {
+		w.startReplica("CONCH_ALLOW_RUN=true\n# conch: report\n0 0 1 1 * true\n")
+		tab := w.openTab(0, "#/job/report", desktop)
+		const lose = "send().then(() => Promise.reject(new TypeError('lost')))"
+		const offersNoRetry = "document.querySelector('dialog[open] menu').innerText.trim() === 'Close'"
+		w.runSteps(
+			interceptCalls(tab, "/Acquire", lose), clickButton(tab, "Run now…"), submitDialog(tab, "x"),
+			waitForText(tab, "The action may have succeeded"), waitUntil(tab, offersNoRetry),
+			clickButton(tab, "Close"), waitForHealthyJob(tab),
+		)
+		tab = w.openTab(0, "#/job/report", desktop)
+		w.runSteps(
+			interceptCalls(tab, "/Txn", lose), clickButton(tab, "Pause…"), submitDialog(tab, "x"),
+			waitForText(tab, "The action may have succeeded"), waitUntil(tab, offersNoRetry), waitForText(tab, "Resume…"),
+		)
+	})
 	w.run("an action in a list", func(w *uiHarness) {
 		id := w.openSession("host-z").ID()
 		tab := w.openTab(0, "#/sessions?q=host-z", desktop)
@@ -198,4 +214,15 @@ func TestFailoverGoesOnlyToNodeThatResponds(t *testing.T) {
 	for _, tab := range tabs {
 		w.runSteps(waitUntil(tab, fmt.Sprintf("location.host === %q", nodes[2].Endpoint)), waitForText(tab, "No leader"))
 	}
+}
+
+// TestFailoverOffersLinksIfNoIconLoads covers a browser that does not trust the other nodes' certificates, and so cannot load their icons.
+func TestFailoverOffersLinksIfNoIconLoads(t *testing.T) {
+	w := newUIHarness(t)
+	nodes := w.nodes.Nodes()
+	tab := w.openTab(0, "#/cluster", desktop)
+	w.runSteps(
+		waitForText(tab, "3 of 3 up"), runScript(tab, "window.Image = class { removeAttribute() {} }"), nodes[0].Kill,
+		waitForText(tab, "No other node has responded"), click(tab, ".banner a", nodes[1].Endpoint), waitForText(tab, "2 of 3 up"),
+	)
 }

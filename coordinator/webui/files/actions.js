@@ -155,7 +155,7 @@ function send(q, reason, source, isRepeated) {
 function explainFailure(q, { code, message }) {
   const stale = changed.includes(code ?? ''), isUndecided = !code || code === 'UNKNOWN_OUTCOME';
   const unknown = `${code ? 'The result is unknown' : 'No response from the node'}. The action may have succeeded: check before you retry. (${message})`;
-  return { stale, isUndecided, error: stale ? q.stale : isUndecided ? unknown : message };
+  return { stale: stale || (isUndecided && !!q.isUnrepeatable), isUndecided, error: stale ? q.stale : isUndecided ? unknown : message };
 }
 
 /** Who holds a lock now. @param {Action} a @param {View} v */

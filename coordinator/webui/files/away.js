@@ -65,7 +65,10 @@ export function banner({ picture, connection, since, now }) {
     location.assign(at(endpoint));
   });
   const others = (c.others ?? []).filter((o) => performance.now() - (responded.get(o) ?? -Infinity) < 3 * probeInterval);
+  // An icon also fails to load from a healthy node whose certificate the browser does not trust, as after conch init.
+  const links = others.length ? others : c.others ?? [];
+  const lead = others.length ? 'Other nodes' : `No other node has responded${location.protocol === 'https:' ? ' with a certificate that this browser trusts' : ''}. Try`;
   return html`<p class="banner" role="alert"><b class="red">Connection to ${c.node} lost.</b> Showing data from ${moment(picture.now, now)}. ${connection.message}</p>
     <p class="banner">${mayGo() && others.length ? html`Switching to another node in ${Math.max(0, left)}s. <button class="button" @click=${() => { stays = true; }}>Stay on this node</button>` : 'Retrying…'}
-      ${others.length ? html`Other nodes: ${others.map((o) => html`<a href=${at(o)} @click=${logout}>${o}</a> `)}` : c.others?.length ? 'No other node has responded.' : nothing}</p>`;
+      ${links.length ? html`${lead}: ${links.map((o) => html`<a href=${at(o)} @click=${logout}>${o}</a> `)}` : nothing}</p>`;
 }

@@ -43,7 +43,7 @@ function explainRejection(error) {
 export function runQuestion(v, { name, last, pause }) {
   return {
     verb: 'Run job', subject: name, title: html`Run job <span class="code">${name}</span> now?`,
-    isReversible: true, reasonNote: 'optional, recorded in the lock’s history',
+    isReversible: true, isUnrepeatable: true, reasonNote: 'optional, recorded in the lock’s history',
     facts: [['Last run', last ? `${last.result}, started ${moment(last.started, v.now)}` : 'none']],
     happens: [
       html`<b>One replica runs the job’s line once.</b>`,

@@ -41,7 +41,7 @@ export function pauseQuestion(a, v) {
   const choice = html`<select aria-label="Duration" @change=${select}>${[0, 1, 2, 8, 24, 72].map((hours) => html`
     <option value=${hours} .selected=${hours === a.hours}>${hours ? `${hours}h` : 'until resumed'}</option>`)}</select>`;
   return {
-    verb: `${verb} job`, subject: name, title: html`${verb} job <span class="code">${name}</span>?`, isReversible: true,
+    verb: `${verb} job`, subject: name, title: html`${verb} job <span class="code">${name}</span>?`, isReversible: true, isUnrepeatable: true,
     facts: [pause ? ['Paused by', [pause.user, pause.reason].filter(Boolean).join(': ')] : ['Duration', choice]],
     happens: pause ? ['The job runs on its schedule again.']
       : ['All machines skip the job. Skipped periods do not count as missed.', 'A run in progress continues, and manual runs still work.'],

@@ -152,6 +152,8 @@ export interface Question {
   done?: (v: View, result: unknown) => string;
   /** Asks whether an earlier request without an answer has taken effect. */
   wasDone?: () => Promise<boolean>;
+  /** A second request cannot recognize the effect of the first, so the dialog offers no retry after a request without an answer. */
+  isUnrepeatable?: boolean;
   /** Says why the action cannot be sent yet. */
   obstacle?: string;
   /** A reversible action needs no reason. */
