@@ -199,7 +199,7 @@ func TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew(t *testing.T) {
 	}
 	q := Request{View: "locks", Rows: 100}
 	s.mu.Lock()
-	soon, whole := s.renderFrame(&tab{request: q, lists: q.neededLists()}, true)
+	soon, whole := s.renderFrame(&tab{request: q, lists: q.neededLists(), mayPerform: func(Action, string) bool { return true }}, true)
 	s.mu.Unlock()
 	if whole {
 		t.Error("the first frame is complete, want it sent before all locks are read")

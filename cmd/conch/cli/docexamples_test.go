@@ -236,7 +236,9 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "cron" { // would run until a signal; TestDocumentedJobRecipesRun in package e2e runs the files
-		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
+		args = slices.DeleteFunc(args, func(arg string) bool {
+			return !strings.HasPrefix(arg, "--") && (strings.Contains(arg, "crontab") || strings.HasSuffix(arg, ".d"))
+		})
 		args = append(args, os.DevNull)
 		if !slices.Contains(args, "--run") { // --run excludes --check, and stops because the file lacks the job.
 			args = append(args, "--check")

@@ -201,7 +201,9 @@ func (m *model) pause() {
 		m.pausedUntil = 2 * historyLength
 		m.later(func() {
 			m.logf("resume")
-			m.cluster.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now(), false) })
+			m.cluster.edit("job", func(r *once.Record) {
+				jobrecord.EndPause(r, time.Now(), r.Last() != nil && m.cluster.holders["job"] == r.Last().Token)
+			})
 			m.pausedUntil = m.now
 		})
 	}
