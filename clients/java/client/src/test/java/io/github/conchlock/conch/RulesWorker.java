@@ -33,7 +33,7 @@ final class RulesWorker {
           }
           return;
         }
-        case "lead" -> report(() -> conch.lead("outbox", "", worker::work));
+        case "lead" -> report(() -> conch.lead("billing/outbox", "", worker::work));
         default -> worker.lock(Long.parseLong(args[2]));
       }
       while (input.readLine() != null) {
@@ -44,7 +44,7 @@ final class RulesWorker {
 
   private void lock(long waitSeconds) {
     LockOptions options = waitSeconds == 0 ? LockOptions.DEFAULTS : LockOptions.builder().maxWait(Duration.ofSeconds(waitSeconds)).build();
-    report(() -> conch.withLock("outbox", options, this::work));
+    report(() -> conch.withLock("billing/outbox", options, this::work));
   }
 
   private void work(Lease lease) throws IOException, InterruptedException {
