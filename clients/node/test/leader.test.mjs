@@ -95,6 +95,16 @@ test("a flapping leader causes one move in 30 s", async (t) => {
   await until(async () => (await used()) === 2);
 });
 
+test("no move follows a failover for 30 s", async (t) => {
+  const { nodes, used, pass, elect } = await startCluster(t, { leader: 0 });
+  nodes[0].handlers.whoAmI = () => noLeader;
+  await until(async () => (await pass(1_000)) === 1);
+  await elect(2);
+  assert.equal(await pass(6_000), 1);
+  await pass(30_000);
+  await until(async () => (await used()) === 2);
+});
+
 test("an unlisted leader gets no connection", async (t) => {
   const { pass, connections } = await startCluster(t, { leader: 2, listed: 2 });
   assert.deepEqual([await pass(5_000), await pass(40_000)], [0, 0]);

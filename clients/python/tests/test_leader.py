@@ -103,6 +103,16 @@ def test_a_flapping_leader_causes_one_move(cluster, monkeypatch):
     assert [node.accepted for node in cluster.nodes] == [1, 1, 0]
 
 
+def test_no_move_follows_a_failover_at_once(cluster):
+    with conch.Client(cluster.endpoints) as client:
+        assert cluster.used_by(client) == 0
+        cluster.nodes[0].cut()
+        assert cluster.used_by(client) == 1
+        cluster.elect(2)
+        assert {cluster.used_by(client) for _ in range(50)} == {1}
+    assert cluster.nodes[2].accepted == 0
+
+
 def test_the_client_follows_each_leader_that_lasts(cluster, monkeypatch):
     monkeypatch.setattr(_router, "_MOVE_INTERVAL", 0.05)
     with conch.Client(cluster.endpoints) as client:

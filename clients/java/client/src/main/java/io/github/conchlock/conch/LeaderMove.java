@@ -15,9 +15,17 @@ final class LeaderMove {
   private Endpoint target; // null if the client stays
   private long dueAt = Clock.NEVER;
   private long attemptedAt = -Clock.NEVER;
+  private long failedOverAt = -Clock.NEVER;
 
   LeaderMove(Core core) {
     this.core = core;
+  }
+
+  /** Delays the next move, because after a failure the nodes need their CPU time for the handshakes of standbys. */
+  void onFailover() {
+    failedOverAt = Clock.now();
+    target = null;
+    dueAt = Clock.NEVER;
   }
 
   /** Follows the hint of the current connection. An address that the user has not listed may be unreachable, or bypass a proxy. */
@@ -27,7 +35,7 @@ final class LeaderMove {
     Endpoint next = current.leader.getNode().equals(current.hello.getNode()) || current.endpoint.equals(leader) ? null : leader;
     if (next != target) {
       target = next;
-      long earliest = Math.max(Clock.now(), attemptedAt + INTERVAL_MILLIS);
+      long earliest = Math.max(Clock.now(), Math.max(attemptedAt, failedOverAt) + INTERVAL_MILLIS);
       dueAt = next == null ? Clock.NEVER : earliest + MIN_DELAY_MILLIS + Clock.jitter(MAX_DELAY_MILLIS - MIN_DELAY_MILLIS);
     }
   }

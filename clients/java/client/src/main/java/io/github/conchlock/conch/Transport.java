@@ -242,6 +242,9 @@ final class Transport {
   }
 
   void onConnected(Connection next) {
+    if (lastAddress != null && (connection == null || dialer != null)) {
+      move.onFailover();
+    }
     stopDialing();
     standby.reset();
     disconnect("another node responds sooner");

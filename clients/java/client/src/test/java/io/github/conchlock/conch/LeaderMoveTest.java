@@ -92,6 +92,22 @@ class LeaderMoveTest extends ClusterFixture {
   }
 
   @Test
+  void noMoveFollowsAFailoverAtOnce() throws Exception {
+    Lease lease = lock();
+    second.refusing = true;
+    relay.leader = hint("second", second.endpoint());
+    relay.cut();
+    lease.put(name, "written through a new connection");
+    synchronized (core) {
+      core.transport.move.tick(Clock.now() + 5_000);
+      assertFalse(core.transport.move.wants(new Connection(Endpoint.parse(second.endpoint()), null)));
+    }
+    second.refusing = false;
+    skip(35_000);
+    TestNode.await(() -> second.requests.stream().anyMatch(Request::hasAttachSession));
+  }
+
+  @Test
   void unlistedLeaderIsNotDialed() throws Exception {
     try (Relay unlisted = new Relay(node)) {
       Lease lease = lock();
