@@ -192,7 +192,7 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 			}
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
 			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ") ||
-				strings.Contains(errs, "the input has no access token")
+				strings.Contains(errs, "the input has no access token") || strings.Contains(errs, "the crontab has no jobs")
 			if code == app.ExitUsage && !lacksInput {
 				t.Errorf("%s: the example exits with code 64, want no usage error:\n%s\nstderr: %s", it.where, it.text, errs)
 			}
