@@ -115,6 +115,8 @@ def record_repeat(record: logging.LogRecord) -> bool:
         if f"requesting {claim.name!r} again" in record.getMessage():
             say(Begin={**who, "Kind": kind, "Claim": [{"Name": claim.name}], "Invoke": now()})
             say(Count="requests that the client for Python repeated with a new session")
+    if record.getMessage().endswith("; still campaigning"):  # a candidate must warn of a long outage
+        return False
     return record.levelno > logging.INFO and not record.getMessage().startswith("lost ")  # Use.lost records a loss
 
 
