@@ -97,6 +97,14 @@ func (f *foregroundNodes) awaitRecorded(machine string, nodes int) {
 	f.awaitMembersFile(machine, nodes)
 }
 
+// awaitRestoredNode waits until a restored node serves alone. Its cluster is not healthy while the other listed nodes are missing.
+func (f *foregroundNodes) awaitRestoredNode(machine string) {
+	f.t.Helper()
+	waitFor(f.t, "the settings of "+machine, func() bool { return fileText(f.dir, machine, "conch.toml") != "" })
+	waitFor(f.t, "the restored node to serve", func() bool { return strings.Contains(f.on(machine, "status"), "1 of 1 node healthy") })
+	f.awaitMembersFile(machine, 1)
+}
+
 // awaitMembersFile waits until a node's data directory lists the given number of members, which it does within a second.
 func (f *foregroundNodes) awaitMembersFile(machine string, nodes int) {
 	f.t.Helper()

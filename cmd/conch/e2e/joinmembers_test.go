@@ -89,11 +89,11 @@ func TestRepeatedCommandKeepsSettingsAndFoundsNoSecondCluster(t *testing.T) {
 	// A restore drill has run the backup alone.
 	f.on("a", "snapshot", "restore", "backup", "--data-dir", "drill/data", "--name", "n3", "--peer", fmt.Sprint("127.0.0.4:", f.ports[1]))
 	kill := f.start("join", "drill", "n3", secret, "n3=127.0.0.4", "n4=127.0.0.5")
-	f.awaitRecorded("drill", 1)
+	f.awaitRestoredNode("drill")
 	kill()
 	f.checkRefused("belongs to a separate cluster", "join", "drill", "n3", secret, append(hosts, "127.0.0.4")...)
 	f.start("join", "drill", "n3", secret, "n3=127.0.0.4")
-	f.awaitRecorded("drill", 1)
+	f.awaitRestoredNode("drill")
 }
 
 func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
@@ -106,13 +106,8 @@ func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
 	f.on("a", "snapshot", "save", "backup")
 	kill()
 	f.on("a", "snapshot", "restore", "backup", "--data-dir", "b/data", "--name", "n1", "--peer", fmt.Sprint(hosts[0], ":", f.ports[1]))
-	awaitRestoredNode := func() { // The cluster is not healthy while the second node is missing.
-		waitFor(t, "the settings of b", func() bool { return fileText(f.dir, "b", "conch.toml") != "" })
-		waitFor(t, "the restored node to serve", func() bool { return strings.Contains(f.on("b", "status"), "1 of 1 node healthy") })
-		f.awaitMembersFile("b", 1)
-	}
 	kill = f.start("join", "b", "n1", mistyped, hosts...)
-	awaitRestoredNode()
+	f.awaitRestoredNode("b")
 	f.checkRefused("stop the node first", "join", "b", "n1", secret, hosts...)
 	kill()
 	setSecretAge := func(age time.Duration) {
@@ -122,7 +117,7 @@ func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
 	f.checkRefused("belongs to a cluster with another secret", "join", "b", "n1", secret, hosts...)
 	setSecretAge(time.Hour)
 	kill = f.start("join", "b", "n1", secret, hosts...)
-	awaitRestoredNode()
+	f.awaitRestoredNode("b")
 	must(t, f.lock(url, "billing/x"))
 	if got := fileText(f.dir, "b/secret.replaced-1"); got != mistyped+"\n" {
 		t.Errorf("the file of the replaced secret has %d bytes, want the mistyped secret", len(got))
