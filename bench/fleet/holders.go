@@ -16,8 +16,10 @@ import (
 const (
 	ttl               = 10 * time.Second
 	keepAliveInterval = ttl / 3 // of both systems
-	// maxStartsPerInterval limits how many clients start in one keep-alive interval.
-	maxStartsPerInterval = 1000
+	// maxGoStarts and maxProgramStarts limit how many clients start in one keep-alive interval. A new client in a cold JVM, or with its
+	// own TLS context in Node, needs so much CPU time that a faster start would starve the earlier clients in its process.
+	maxGoStarts      = 1000
+	maxProgramStarts = 125
 )
 
 // holder is a client that holds one lock, or a standby that waits for another holder's lock.
@@ -58,11 +60,14 @@ type fleet []holder
 
 // connect has each client acquire its lock. With standbys, the second half of the fleet waits for the locks of the first half.
 func (f fleet) connect(ctx context.Context, s service, endpoints []string, withStandbys bool) error {
-	holders := f
+	holders, maxStarts := f, maxGoStarts
+	if _, ok := s.(*programService); ok {
+		maxStarts = maxProgramStarts
+	}
 	if withStandbys {
 		holders = f[:(len(f)+1)/2]
 	}
-	err := holders.startEvenly(ctx, func(ctx context.Context, h *holder, lock string) (err error) {
+	err := holders.startEvenly(ctx, maxStarts, func(ctx context.Context, h *holder, lock string) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 		defer cancel()
 		h.lost, h.disconnect, err = s.hold(ctx, endpoints, lock, h.dial)
@@ -71,15 +76,15 @@ func (f fleet) connect(ctx context.Context, s service, endpoints []string, withS
 	if err != nil || len(holders) == len(f) {
 		return err
 	}
-	return f[len(holders):].startEvenly(ctx, func(_ context.Context, h *holder, lock string) error {
+	return f[len(holders):].startEvenly(ctx, maxStarts, func(_ context.Context, h *holder, lock string) error {
 		h.standBy(s, endpoints, lock)
 		return nil
 	})
 }
 
 // startEvenly starts the clients over whole keep-alive intervals, which spreads their keep-alives.
-func (f fleet) startEvenly(ctx context.Context, start func(ctx context.Context, h *holder, lock string) error) error {
-	intervals := (len(f) + maxStartsPerInterval - 1) / maxStartsPerInterval
+func (f fleet) startEvenly(ctx context.Context, maxStarts int, start func(ctx context.Context, h *holder, lock string) error) error {
+	intervals := (len(f) + maxStarts - 1) / maxStarts
 	began, gap := time.Now(), time.Duration(intervals)*keepAliveInterval/time.Duration(len(f))
 	return system.Parallel(ctx, len(f), 64, func(ctx context.Context, i int) error {
 		if err := sleep(ctx, time.Until(began.Add(time.Duration(i)*gap))); err != nil {

@@ -25,8 +25,8 @@ const (
 
 const (
 	settleTime = ttl // lets Conch's clients open their standby connections
-	// observationTime follows the fault, and includes the clients' moves to the new leader.
-	observationTime = 3 * ttl
+	// observationTime follows the fault, and includes the clients' moves to the new leader, which begin after up to 35 s.
+	observationTime = 45 * time.Second
 	timedHandshakes = 200
 )
 
