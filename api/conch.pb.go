@@ -13449,7 +13449,7 @@ type WriteProof struct {
 	CheckedAgeMs       uint64                 `protobuf:"varint,3,opt,name=checked_age_ms,json=checkedAgeMs,proto3" json:"checked_age_ms,omitempty"`                   // age of the node's last check of its own files, which has found the following
 	Damage             string                 `protobuf:"bytes,4,opt,name=damage,proto3" json:"damage,omitempty"`                                                      // why the replica's writes would not survive a restart; otherwise empty
 	RestartProblems    []string               `protobuf:"bytes,5,rep,name=restart_problems,json=restartProblems,proto3" json:"restart_problems,omitempty"`             // for `default`: why the node could not start again
-	HandshakesBackedUp bool                   `protobuf:"varint,6,opt,name=handshakes_backed_up,json=handshakesBackedUp,proto3" json:"handshakes_backed_up,omitempty"` // for `default`: many TLS handshakes of clients have recently waited for the node's CPU
+	HandshakesBackedUp bool                   `protobuf:"varint,6,opt,name=handshakes_backed_up,json=handshakesBackedUp,proto3" json:"handshakes_backed_up,omitempty"` // for `default`: many TLS handshakes of clients have recently waited for the node's CPU, or are about to begin
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }

@@ -18,6 +18,10 @@ const (
 	maxRaftStatusAge = 100 * time.Millisecond
 	// unusedSessionID is the ID of no session. A keep-alive for it makes a leader of any version append an entry that changes nothing.
 	unusedSessionID sessions.ID = math.MaxInt64
+	// standbyReopenTime is the longest delay before a holder's second attempt at a standby.
+	standbyReopenTime = 10 * time.Second
+	// minFleetSessions is a fifth of the holders for which a tenth of a core is enough. Fewer holders need no standbys to fail over.
+	minFleetSessions = 200
 )
 
 // writeProver shows that a replica can be part of a quorum now, also in an idle cell. It makes the leader append an entry, and waits
@@ -123,5 +127,18 @@ func (cs *cellRegistry) provenReplicaReports() []*api.CellReplica {
 			check.addTo(r.Proof, s.name)
 		}
 	}
+	if isFleetReopeningStandbys(cs.defaultCell.cfg.hostNow(), list) {
+		list[0].Proof.HandshakesBackedUp = true
+	}
 	return list
+}
+
+// isFleetReopeningStandbys reports whether many holders may still lack the standby connections that a restart of this node has cost
+// them. Holders open the next standby after a random delay, so no node has a backlog of handshakes just after a quick restart.
+func isFleetReopeningStandbys(uptime time.Duration, replicas []*api.CellReplica) bool {
+	var count uint64
+	for _, r := range replicas {
+		count += r.GetSessions()
+	}
+	return uptime < standbyReopenTime && count >= minFleetSessions
 }

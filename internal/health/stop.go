@@ -72,7 +72,7 @@ func (e Evidence) Stop(node string) StopJudgement {
 	// A backlog outlasts the check, and polling would add to the nodes' load, so it does not make the result pending.
 	if busy := e.nodesWithBacklog(); len(busy) > 0 && len(j.Blocking) == 0 && j.Reachable && newest.toleratesFailure() {
 		j.add(DefaultCell, cellVerdict{unsettled: true, blocker: fmt.Sprintf(
-			"TLS handshakes are backed up on %s, so a failover could cost holders their locks: try again, and add CPUs if this lasts",
+			"many clients are still reconnecting to %s, so a failover could cost holders their locks: try again, and add CPUs if this lasts",
 			strings.Join(busy, ", "))})
 	}
 	j.Proven = newest.proving && newest.status.GetLeader() != "" && !j.Pending && len(j.Blocking)+len(j.NoQuorum) == 0
@@ -125,7 +125,7 @@ func (e Evidence) responded(node string) bool {
 	return slices.ContainsFunc(e.Views, func(view *Report) bool { return view.responded[node] })
 }
 
-// nodesWithBacklog returns the nodes that cannot keep up with the TLS handshakes of their clients.
+// nodesWithBacklog returns the nodes that cannot keep up with the TLS handshakes of their clients, or expect many handshakes soon.
 func (e Evidence) nodesWithBacklog() (nodes []string) {
 	for _, view := range e.Views {
 		for _, m := range view.Members() {

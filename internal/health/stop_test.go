@@ -76,12 +76,12 @@ func TestNodeIsSafeToStopOnlyIfRemainingQuorumCanWriteAndConnect(t *testing.T) {
 			3, func(c *cluster) { c.team.Replicas[2].Proof.Damage = "gone" }, "n1 n2", "n3 is damaged (gone)",
 		},
 		"clients that are still reconnecting": {
-			3, func(c *cluster) { c.first.Replicas[1].Proof.HandshakesBackedUp = true }, "n1 n2 n3 n4 n5", "backed up on n2,",
+			3, func(c *cluster) { c.first.Replicas[1].Proof.HandshakesBackedUp = true }, "n1 n2 n3 n4 n5", "reconnecting to n2,",
 		},
 		"clients that reconnect after a node has stopped": {5, func(c *cluster) {
 			c.first.Replicas[1].Proof.HandshakesBackedUp = true
 			c.stop("n5")
-		}, "n1 n2 n3 n4", "backed up on n2,"},
+		}, "n1 n2 n3 n4", "reconnecting to n2,"},
 		"followers that miss each other":  {3, func(c *cluster) { c.deafen(2, "n2") }, "n1", "n2 has no connection with n3"},
 		"a leader that misses a follower": {3, func(c *cluster) { c.deafen(0, "n3") }, "n2", "n1 has no connection with n3"},
 		"one of five cannot write":        {5, func(c *cluster) { c.team.Replicas[4].Proof.SyncedAgeMs = 0 }, "", ""},
