@@ -320,6 +320,30 @@ def test_a_grant_is_not_renewed_until_the_task_takes_it(name, expires):
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("wait", [0, 0.001, None])
+def test_a_task_whose_event_loop_blocks_in_every_turn_gets_a_free_lock(name, wait, monkeypatch):
+    tokens, request = [], conch._hold._Hold.request
+
+    async def main():
+        client = conch.AsyncClient()
+
+        def request_and_block_the_loop(hold, limits):
+            assert len(tokens) < 2, "the second grant has expired too"
+            request(hold, limits)
+            tokens.append(until(lambda: hold.token))
+            dispatcher = hold.engine.dispatcher
+            in_engine(client, lambda: dispatcher.renewals.renew_all(dispatcher.router.current, _now()))
+            if hold.has_missed_renewal:
+                hold.deadline = _now()
+                until(lambda: hold.closed.is_set)
+
+        monkeypatch.setattr(conch._hold._Hold, "request", request_and_block_the_loop)
+        async with client, client.lock(name, wait=wait) as lock:
+            assert tokens[1:] == [lock.token]
+
+    asyncio.run(main())
+
+
 def test_a_holder_with_a_blocked_event_loop_keeps_its_lock_and_warns_once(client, name, caplog, monkeypatch):
     monkeypatch.setattr(_loop_monitor, "_LOOP_CHECK_INTERVAL", 0)
     monkeypatch.setattr(_loop_monitor, "_HUNG_LOOP", 0)

@@ -58,7 +58,7 @@ class _Lock:
         outer = _enclosing_holds()
         waiting = _Waiting(began, wait, named + _protecting_holds(outer, caller) if outer else named[:], blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
-        is_repeated = False
+        is_repeated = has_missed_grant = False
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
@@ -66,7 +66,8 @@ class _Lock:
             try:
                 await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
-                hold.request(_Wait(began, wait, [h.token for h in named if h.is_live()], [h.token for h in enclosing]))
+                under = [h.token for h in named if h.is_live()]
+                hold.request(_Wait(began, wait, under, [h.token for h in enclosing], has_missed_grant))
                 await self._wait_for_grant(hold, waiting)
                 self._deliver(hold, caller)
                 return hold
@@ -77,7 +78,7 @@ class _Lock:
                     await _wait_for((), _EXIT_PAUSE, blocking)
                     raise ConchError("CLOSED", "the process is exiting") from None
                 # A grant that expired before the caller woke up says nothing about other holders, so it is worth one late attempt.
-                is_in_time = waiting.has_time_left() or (bool(hold.token) and not is_repeated)
+                is_in_time = waiting.has_time_left() or hold.has_missed_renewal or (bool(hold.token) and not is_repeated)
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
                 is_outage = has_waited and not waiting.has_lost_outer() and _is_outage(e, hold)
                 hold.requeues = is_outage and is_in_time
@@ -93,7 +94,7 @@ class _Lock:
                     raise error from None
                 _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
             await _withdraw_for_certain(hold, waiting)
-            is_repeated = True
+            is_repeated, has_missed_grant = True, hold.has_missed_renewal
 
     def _deliver(self, hold: _Hold, caller: _Caller) -> None:
         self._check_conflict(hold)

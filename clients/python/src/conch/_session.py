@@ -35,6 +35,7 @@ class _Wait(NamedTuple):
     seconds: Optional[float]  # None: forever
     under: List[int]  # the tokens of the locks that the caller holds, and has named
     enclosing: List[int]  # the same for the locks of its with statements
+    has_missed_grant: bool  # the previous request of this call was granted, and expired while the event loop was blocked
 
 
 class _Write(_Outcome):
@@ -213,6 +214,8 @@ class _Session(_Task):
         """Report whether the grant still waits for its caller, who may hang. The session then expires, unless the caller wakes up."""
         hold = self._hold
         if not hold.token or hold.delivered:
+            return False
+        if self._wait.has_missed_grant and not self._was_queued:  # an event loop that blocks in every turn would miss every grant
             return False
         hold.has_missed_renewal = True
         return True
