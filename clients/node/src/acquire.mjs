@@ -24,9 +24,10 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     signal.throwIfAborted();
     for (const outer of options.under) if (outer.isOver() && outer.isLost) throw outer.reason;
   };
+  let hasMissedGrant = false;
   for (let hasWaited = false; ; hasWaited = true) {
     throwIfEnded();
-    const hold = new Hold(core, options, waitMs, hasWaited);
+    const hold = new Hold(core, options, waitMs, { hasWaited, hasMissedGrant });
     const unsubscribe = withdrawOnEnd(hold, options.under, signal);
     await hold.decided;
     await core.thread.yieldIfDue();
@@ -49,8 +50,9 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     const { mayStayHeld, hasSession } = await hold.close();
     throwIfEnded();
     waitMs &&= Math.max(0, waitDeadline - now());
+    hasMissedGrant = Boolean(hold.token);
     // A caller that has missed its grant gets another try, however little of its wait is left.
-    if (!mayRequeue || (waitMs === 0 && !hold.token) || options.under.some((outer) => outer.isOver())) {
+    if (!mayRequeue || (waitMs === 0 && !hasMissedGrant) || options.under.some((outer) => outer.isOver())) {
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
       throw error;
     }

@@ -110,9 +110,10 @@ export class Hold {
   /**
    * Sends the request.
    * @param {Core} core @param {ClaimOptions} options @param {number | undefined} waitMs
-   * @param {boolean} hasWaited An earlier request of the same call has had a session.
+   * @param {{ hasWaited: boolean, hasMissedGrant: boolean }} previous Whether the previous request of the same call has had a session,
+   *   and a grant that expired before it was taken.
    */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, hasWaited) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, previous) {
     this.core = core;
     this.kind = kind;
     this.name = name;
@@ -122,7 +123,7 @@ export class Hold {
     this.#enclosing = { under, signal };
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
-    const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, hasWaited, opensWithClaim };
+    const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, opensWithClaim, ...previous };
     this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
@@ -177,7 +178,7 @@ export class Hold {
     return this.#ending !== undefined;
   }
 
-  /** Reports whether the request was granted, and recently enough. The engine does not renew a grant before it is taken. */
+  /** Reports whether the request was granted, and recently enough. A grant that is not taken usually gets no renewal. */
   mayBeTaken() {
     return !this.isOver() && this.#isInTime();
   }
@@ -331,6 +332,7 @@ export class Hold {
     } else if (event.type === "standby") {
       logStandby(this);
     } else if (event.type === "renewed") {
+      this.#takeBy += Math.max(0, event.deadline - this.#deadline);
       this.#deadline = Math.max(this.#deadline, event.deadline);
       this.#doubt = "";
       this.core.refreshSettings();

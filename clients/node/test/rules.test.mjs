@@ -187,6 +187,21 @@ describe("a blocked event loop", { concurrency: true }, () => {
     assert(renewalsOf(node, session) <= 1, "only the keep-alive that precedes a slow grant may be sent");
   });
 
+  test("gets a free lock although it blocks in every turn", async (t) => {
+    const { node } = await start(t);
+    const program = `
+      await client.get("key");
+      let isDone = false;
+      const waiting = client.lock("job", { ttlMs: 2_000, waitMs: 0 }, () => (isDone = true));
+      for (let turn = 0; turn < 10 && !isDone; turn++) {
+        await new Promise(setImmediate);
+        if (!isDone) block(2_500);
+      }
+      console.log(isDone);
+      await waiting;`;
+    assert.equal((await runProgram(node, program)).stdout.trim(), "true");
+  });
+
   test("withdraws a grant that it has not taken, so that no minimum hold time begins", async (t) => {
     const directory = mkdtempSync(join(tmpdir(), "conch-"));
     t.after(() => rmSync(directory, { recursive: true }));

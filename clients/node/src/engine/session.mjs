@@ -52,6 +52,7 @@ export class Session extends Task {
   #life = 0; // of that link
   #isAttached = false; // the current link has told the claim's state, and delivers its events
   #isClaimed = false; // the cluster has accepted the claim
+  #wasQueued = false;
   #claimSentAt = Infinity; // no later than the request that the grant's atMostMs counts from
   #hasRepeatedClaim = false;
   /** @type {Message | undefined} */
@@ -110,7 +111,9 @@ export class Session extends Task {
 
   /** Reports whether a keep-alive that is due may be sent. Otherwise, it follows when the grant is taken. */
   mayBeRenewed() {
-    this.#hasMissedRenewal = this.#isHeld && !this.isTaken;
+    // An event loop that blocks in every turn would miss every grant.
+    const waitsForCaller = this.#command.hasMissedGrant && !this.#wasQueued;
+    this.#hasMissedRenewal = this.#isHeld && !this.isTaken && !waitsForCaller;
     return !this.#hasMissedRenewal;
   }
 
@@ -384,6 +387,7 @@ export class Session extends Task {
   }
 
   #onQueued() {
+    this.#wasQueued = true;
     this.engine.dispatcher.expireAt(this.#waitDeadline + silenceTimeoutMs);
     if (this.operation === "campaign") this.emit("standby");
   }
