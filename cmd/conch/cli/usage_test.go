@@ -167,6 +167,8 @@ func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 		{[]string{"dev", "--nodes", "0"}, "--nodes must be between 1 and 9, got 0"},
 		{[]string{"dev", "--listen", "nowhere"}, `--listen: "nowhere": must be HOST:PORT`},
 		{[]string{"dev", "--listen", ":7654"}, `--listen must be a specific address such as 127.0.0.1:7654, got ":7654"`},
+		{[]string{"dev", "--listen", "192.0.2.1:65500"}, "is not a loopback address"},
+		{[]string{"dev", "--listen", "192.0.2.1:65500", "--insecure"}, "the port must be at most"},
 		{[]string{"dev", "--listen", "127.0.0.1:65500"}, "the port must be at most 65432 with --nodes 3"},
 		{[]string{"dev", "--listen", "127.0.0.1:0", "--data-dir", "x"}, "choose a fixed port"},
 		{[]string{"dev", "--cell", "other"}, `--cell "other" cannot be used with a server`},

@@ -46,7 +46,8 @@ func DevCommand() *cobra.Command {
 output when the cluster accepts lock requests.
 
 The nodes use consecutive client ports, starting at --listen. Each peer port is the client port plus
-100. If the port in --listen is 0, the operating system chooses the ports.
+100. If the port in --listen is 0, the operating system chooses the ports. An address other than
+loopback needs --insecure.
 
 By default the data is stored in a temporary directory that is removed on exit. Use --data-dir to keep
 the data across restarts.
@@ -86,7 +87,7 @@ func runDevCluster(ctx context.Context, a *app.App, r devOptions) error {
 	if err != nil {
 		return err
 	}
-	specs, err := r.listenForNodes()
+	specs, err := r.listenForNodes(a.Global.Insecure)
 	defer closeListeners(specs) // close the listeners of nodes that were never started
 	if err != nil {
 		return err
@@ -153,8 +154,8 @@ func recordOrCheckNodeCount(dir string, nodes int) error {
 }
 
 // listenForNodes opens the client and peer ports of each node, and returns the node specs. The caller must close the listeners,
-// even after an error.
-func (r devOptions) listenForNodes() ([]host.Spec, error) {
+// even after an error. The cluster has no authentication, so it listens beyond loopback only if insecure is set.
+func (r devOptions) listenForNodes(insecure bool) ([]host.Spec, error) {
 	if r.nodes < 1 || r.nodes > maxDevNodes {
 		return nil, app.UsageErrorf("--nodes must be between 1 and %d, got %d", maxDevNodes, r.nodes)
 	}
@@ -164,6 +165,10 @@ func (r devOptions) listenForNodes() ([]host.Spec, error) {
 	hostname, portText, _ := net.SplitHostPort(r.listen)
 	if ip := net.ParseIP(hostname); hostname == "" || (ip != nil && ip.IsUnspecified()) {
 		return nil, app.UsageErrorf("--listen must be a specific address such as 127.0.0.1:7654, got %q", r.listen)
+	}
+	if !insecure && !isLoopback(r.listen) {
+		return nil, app.UsageErrorf("--listen %q is not a loopback address, and conch dev has no authentication. "+
+			"Use 127.0.0.1, or create the cluster with conch init. %s", r.listen, insecureRemedy)
 	}
 	port, _ := strconv.Atoi(portText)
 	if port == 0 && r.dataDir != "" {
