@@ -344,7 +344,7 @@ func (mgr *cellManager) initialState(c *machine.CellRow) (*machine.Machine, erro
 	if c.Backup == 0 {
 		return machine.InitialState(mgr.defaultConfig.Limits, c)
 	}
-	if err := datadir.MarkRestored(mgr.defaultConfig.FS, mgr.defaultConfig.DataDir, c.Name); err != nil {
+	if err := datadir.MarkRestored(mgr.defaultConfig.FS, mgr.defaultConfig.DataDir, mgr.defaultConfig.Cluster, c.Name); err != nil {
 		return nil, err
 	}
 	return mgr.uploads.InitialState(c)

@@ -22,6 +22,8 @@ type DataDirInfo struct {
 	Members []raftnode.Member
 	// IsRestored is set if the data comes from a backup or another node, and this node is its only member.
 	IsRestored bool
+	// RestoredCluster is the cluster's name from a restore or recovery until the first election, and otherwise empty.
+	RestoredCluster string
 }
 
 // DescribeDataDir reads the data directory of a node that may be running. It changes nothing.
@@ -34,6 +36,7 @@ func DescribeDataDir(dir string) (DataDirInfo, error) {
 	info := DataDirInfo{
 		Node: owner.Name, Cells: append([]string{DefaultCell}, owner.Cells...), WasMember: len(members) > 0,
 		Directory: owner.Directory, IsRestored: owner.HasImportedData && len(members) <= 1,
+		RestoredCluster: datadir.RestoredCluster(disk.OS{}, dir, DefaultCell),
 	}
 	for _, m := range members {
 		info.Members = append(info.Members, raftnode.Member{Name: m.Name, Address: m.Peer})

@@ -96,10 +96,12 @@ func TestRepeatedCommandKeepsSettingsAndFoundsNoSecondCluster(t *testing.T) {
 	f.awaitRestoredNode("drill")
 }
 
-func TestMistypedSecretCanBeCorrectedAfterRestore(t *testing.T) {
+func TestJoinAfterRestoreKeepsClusterNameAndCorrectsMistypedSecret(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes")
 	t.Parallel()
 	f, hosts := newForegroundNodes(t), []string{"127.0.0.2", "127.0.0.3"}
+	must(t, os.Mkdir(filepath.Join(f.dir, "a"), 0o700))
+	must(t, os.WriteFile(filepath.Join(f.dir, "a/conch.toml"), []byte("cluster = 'prod'\n"), 0o644))
 	kill := f.start("init", "a", "n1", "", hosts[0])
 	f.awaitHealthy("a", 1)
 	secret, mistyped, url := f.secretOf("a"), certificates.NewSecret(), f.on("a", "access", "billing/app")

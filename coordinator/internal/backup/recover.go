@@ -165,7 +165,7 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 	if err := datadir.ReplaceFile(disk.OS{}, filepath.Join(cfg.DataDir, KeptFile(s.Cell)), old.Bytes()); err != nil {
 		return Restored{}, err
 	}
-	if err := datadir.MarkRestored(disk.OS{}, cfg.DataDir, s.Cell); err != nil {
+	if err := datadir.MarkRestored(disk.OS{}, cfg.DataDir, cfg.Cluster, s.Cell); err != nil {
 		return Restored{}, err
 	}
 	index, term := s.machine.Applied()

@@ -154,7 +154,7 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 		if err := cells.restoreCells(m, machine.Node{ID: uint64(id), Name: cfg.Name, Voter: true}, next); err != nil {
 			return nil, 0, err
 		}
-		if err := datadir.MarkRestored(disk.OS{}, cfg.DataDir, machine.DefaultCell); err != nil {
+		if err := datadir.MarkRestored(disk.OS{}, cfg.DataDir, cfg.Cluster, machine.DefaultCell); err != nil {
 			return nil, 0, err
 		}
 		state = m.Snapshot()

@@ -35,7 +35,7 @@ const (
 type machine struct {
 	configFile, secretFile, dataDir string
 	ownDir                          string // the value of --dir
-	clusterName                     string // from the variable or the settings; empty if the operator has not named the cluster
+	clusterName                     string // from the variable, the settings or a restore; empty if none of them names the cluster
 
 	settings map[string]string // the contents of configFile; empty if the file is missing
 	data     coordinator.DataDirInfo
@@ -70,6 +70,7 @@ func openMachine(a *app.App, dir string) (m *machine, err error) {
 		m.clusterName = cmp.Or(named, m.clusterName)
 	}
 	m.data, err = coordinator.DescribeDataDir(m.dataDir)
+	m.clusterName = cmp.Or(m.clusterName, m.data.RestoredCluster)
 	if m.data.WasMember {
 		m.clusterName = cmp.Or(m.clusterName, config.DefaultClusterName)
 	}
