@@ -84,7 +84,7 @@ before another machine tries the lock, and then runs twice.`,
   conch lock report --wait 30s --ttl 5s -- make report
   conch lock import --fence -- ./import            # PostgreSQL rejects the writes of a stale holder
   conch lock index --shared -- ./query             # share the lock with other readers
-  conch lock db --and cache -- ./migrate           # acquire both locks atomically
+  conch lock db --and cache -- ./rebuild           # acquire both locks atomically
   conch lock gpu0 --or gpu1 -- ./train             # acquire whichever lock is free first
   conch lock render --permits 1 --capacity 4 -- ./render frame.dat`,
 		Args: runopts.CheckNameAndCommand,
