@@ -133,9 +133,13 @@ func (s *sequence) stop(m *sequenceMachine, signal syscall.Signal) {
 	mustReceive(s.t, "the exit of "+m.String(), m.exited)
 }
 
-// awaitNodes waits until a machine reports a healthy cluster of the given size.
+// awaitNodes waits until a machine reports the given number of healthy nodes. conch status --check must fail if a restored node is
+// still without the other machines, and pass otherwise.
 func (s *sequence) awaitNodes(m *sequenceMachine, count int) {
-	want := fmt.Sprintf("%d of %[1]d node", count)
+	want, wantCode := fmt.Sprintf("%d of %[1]d node", count), 0
+	if count < len(s.machines) {
+		wantCode = 1
+	}
 	waitForSuccess(s.t, fmt.Sprintf("%ss to be healthy on %v", want, m), func() error {
 		if m.hasExited() {
 			s.t.Fatalf("%v has ended with %v, want a running node", m, m.process.ProcessState)
@@ -144,7 +148,7 @@ func (s *sequence) awaitNodes(m *sequenceMachine, count int) {
 			return os.ErrNotExist
 		}
 		got := s.runAs(asOwnerOf(m), "status", "--check", "--timeout=5s")
-		if got.code != 0 || !strings.Contains(got.out, want) {
+		if got.code != wantCode || !strings.Contains(got.out, want) || strings.Contains(got.out, "since its restore") != (wantCode == 1) {
 			return fmt.Errorf("conch status gives %v", got)
 		}
 		return nil
