@@ -2,6 +2,7 @@ package sqltest
 
 import (
 	"database/sql"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -56,7 +57,11 @@ func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 					if r.AtLeast("1.3.0") {
 						t.Run("routines", func(t *testing.T) {
 							tier.Require(t, tier.Release, "it creates a database for each script")
-							runPostgresTraps(t, server, routineTraps, setUp)
+							routines := maps.Clone(routineTraps)
+							if name != "upgraded" { // A released conch_fence_protect replaces the lock of a table.
+								delete(routines, "a table has one lock")
+							}
+							runPostgresTraps(t, server, routines, setUp)
 						})
 					}
 				})
