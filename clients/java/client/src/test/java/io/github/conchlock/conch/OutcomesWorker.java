@@ -6,12 +6,17 @@ import java.io.InputStreamReader;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 
-/** A user's service with default settings, for chaos/outcomes. The file testdata/worker.go there describes its variables. */
+/** A user's service with the default settings of Conch, for chaos/outcomes. The file testdata/worker.go there describes its variables. */
 final class OutcomesWorker {
+  private static final Logger LOGGER = Logger.getLogger(Conch.class.getPackageName());
+
   private OutcomesWorker() {}
 
   public static void main(String[] args) throws InterruptedException {
+    LOGGER.setLevel(Level.WARNING); // The checker takes every line for a warning, as in the other languages.
     String name = System.getenv("WORK_NAME");
     Duration period = Duration.ofSeconds(Long.parseLong(System.getenv("WORK_PERIOD")));
     try (Conch conch = Conch.fromEnvironment()) {
