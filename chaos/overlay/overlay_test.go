@@ -14,7 +14,7 @@ import (
 func TestBuildAppliesTextReplacementsWithoutChangingSourceFiles(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod": "module hello\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() { println(greeting) }\n",
+		"go.mod": "module hello\n\ngo 1.27\n", "main.go": "package main\n\nfunc main() { println(greeting) }\n",
 		"greeting.go": "package main\n\nconst greeting = \"good morning\"\n",
 	} {
 		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {

@@ -59,7 +59,7 @@ func TestGoAPIIsCompatibleWithNewestRelease(t *testing.T) {
 func TestGoAPIDiffReportsOnlyBreakingChanges(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)
-	const goMod = "module example.com/m\n\ngo 1.26\n"
+	const goMod = "module example.com/m\n\ngo 1.27\n"
 	old := writeTree(t, map[string]string{
 		"go.mod":              goMod,
 		"sdk/a/a.go":          "package a\nconst Limit = 1\ntype T struct{ Field, Kept int }\nfunc (T) Method() {}\nfunc Removed() {}\nfunc Changed(int) {}\nfunc private() {}",
@@ -71,7 +71,7 @@ func TestGoAPIDiffReportsOnlyBreakingChanges(t *testing.T) {
 		"server/s.go":         "package server\nfunc F() {}",
 		"cmd/cli/c.go":        "package cli\nfunc F() {}",
 		"sdk/tool/main.go":    "package main\nfunc F() {}",
-		"sdk/nested/go.mod":   "module example.com/m/sdk/nested\n\ngo 1.26\n",
+		"sdk/nested/go.mod":   "module example.com/m/sdk/nested\n\ngo 1.27\n",
 		"sdk/nested/n.go":     "package nested\nfunc F() {}",
 	})
 	current := writeTree(t, map[string]string{

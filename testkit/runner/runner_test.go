@@ -97,7 +97,7 @@ func TestSummaryCountsSkipsAndListsCommandsThatRerunFailures(t *testing.T) {
 	tests := goTest("tests", "my module", []string{"./...", "-ignored"}, "-short")
 	tests.tier = tier.CI
 	progress, summary, passed := runSteps(t, root, map[string]string{
-		"my module/go.mod":            "module sample\n\ngo 1.26\n",
+		"my module/go.mod":            "module sample\n\ngo 1.27\n",
 		"my module/a/a_test.go":       sampleTests,
 		"my module/b/b_test.go":       crashingTests,
 		"my module/c/c_test.go":       "package c\n\nvar _ = undefinedName\n",
@@ -209,7 +209,7 @@ func TestBinaryIsPassedToTestsOnlyAfterSuccessfulBuild(t *testing.T) {
 	t.Setenv(binaryVariable, "")
 	root := t.TempDir()
 	files := map[string]string{
-		"go.mod":    "module sample\n\ngo 1.26\n",
+		"go.mod":    "module sample\n\ngo 1.27\n",
 		"a_test.go": `package a; import ("os"; "testing"); func TestA(t *testing.T) { t.Skipf("test has <%s>", os.Getenv("CONCH_BINARY")) }`,
 	}
 	for build, want := range map[string]string{"true": filepath.Join(root, "conch"), "false": ""} {

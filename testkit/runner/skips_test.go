@@ -50,7 +50,7 @@ func TestReleaseCheckFailsOnUnlistedSkipAndNamesIt(t *testing.T) {
 	tests := goTest("tests", "", []string{"./..."})
 	tests.tier = tier.Release
 	_, summary, _ := runSteps(t, t.TempDir(), map[string]string{
-		"go.mod":    "module sample\n\ngo 1.26\n",
+		"go.mod":    "module sample\n\ngo 1.27\n",
 		"a_test.go": `package a; import "testing"; func TestA(t *testing.T) { t.Skip("it is broken") }`,
 	}, tests)
 	requireContains(t, summary, "FAILED in tests", "sample TestA: it is broken\n", "expectedskips.go")

@@ -21,7 +21,7 @@ func TestDisableStopsGoTestFromCachingResults(t *testing.T) {
 	const imports = `import ("testing"; "sample/testcache")` + "\n"
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod":                 "module sample\n\ngo 1.26\n",
+		"go.mod":                 "module sample\n\ngo 1.27\n",
 		"testcache/testcache.go": string(source),
 		"control/a_test.go":      "package a\n" + imports + "func TestA(*testing.T) { _ = testcache.Disable }",
 		"intest/a_test.go":       "package a\n" + imports + "func TestA(*testing.T) { testcache.Disable() }",

@@ -1,11 +1,11 @@
 module github.com/conch-lock/conch/coordinator/webui/browser
 
-go 1.26.0
+go 1.27.0
 
 replace github.com/conch-lock/conch => ../../../
 
 require (
-	github.com/chromedp/cdproto v0.162.7
+	github.com/chromedp/cdproto v0.162.8
 	github.com/chromedp/chromedp v0.25.0
 	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 )
@@ -14,11 +14,11 @@ require (
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
 	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/mattn/go-colorable v0.1.16 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
-	github.com/rs/zerolog v1.35.1 // indirect
+	github.com/planetscale/vtprotobuf v0.6.1 // indirect
+	github.com/rs/zerolog v1.36.0 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
 	github.com/tidwall/buntdb v1.4.0 // indirect
 	github.com/tidwall/gjson v1.14.4 // indirect
