@@ -22,7 +22,7 @@ func TestSynctestTestIsCalledOnlyByItsWrapperPackage(t *testing.T) {
 		case path.Dir(file) == owner:
 			foundInOwner = true
 		default:
-			t.Errorf("%s calls synctest.Test, which can abort the race detector: call bubble.Test instead", file)
+			t.Errorf("%s calls synctest.Test, which reports a skip as a pass: call bubble.Test instead", file)
 		}
 	}
 	if !foundInOwner {

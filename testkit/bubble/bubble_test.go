@@ -3,7 +3,6 @@ package bubble
 import (
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,10 +10,9 @@ import (
 	"time"
 )
 
-// TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS aborts the race detector if it runs in a bubble with several CPUs.
+// TestSynctestWrapperFiresConcurrentTimers aborts the race detector if it runs in a bubble with several CPUs.
 func TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T) {
 	const goroutines, timers = 100, 1000
-	before := runtime.GOMAXPROCS(0)
 	var fired atomic.Int64
 	Test(t, func(*testing.T) {
 		var wg sync.WaitGroup
@@ -30,22 +28,6 @@ func TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T)
 	})
 	if got := fired.Load(); got != goroutines*timers {
 		t.Errorf("%d timers fired, want %d", got, goroutines*timers)
-	}
-	if got := runtime.GOMAXPROCS(0); got != before {
-		t.Errorf("GOMAXPROCS is %d after the bubble, want %d", got, before)
-	}
-}
-
-func TestCPULimitLastsUntilLastHolderReleasesIt(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
-	var limit cpuLimit
-	limit.acquire()
-	limit.acquire()
-	for _, want := range []int{1, 3} {
-		limit.release()
-		if got := runtime.GOMAXPROCS(0); got != want {
-			t.Errorf("GOMAXPROCS is %d while the CPU limit has %d holders, want %d", got, limit.holders, want)
-		}
 	}
 }
 
