@@ -57,7 +57,7 @@ def test_websocket_frames_may_be_split_anywhere():
     websocket.output.clear()
     assert b"".join(websocket.unwrap(bytes([byte])) for byte in UPGRADED + frames) == b"a" + b"b" * 128 + b"c"
     header, mask, payload = websocket.output[:2], websocket.output[2:6], websocket.output[6:]
-    assert (header, bytes(a ^ b for a, b in zip(mask, payload))) == (b"\x8a\x82", b"hi")  # the pong
+    assert (header, bytes(a ^ b for a, b in zip(mask, payload, strict=False))) == (b"\x8a\x82", b"hi")  # the pong
     with pytest.raises(ConnectionResetError):
         websocket.unwrap(b"\x88\x00")
 

@@ -140,7 +140,7 @@ def test_unchanged_tls_files_are_parsed_once(tmp_path, monkeypatch):
 
     def strict_context(cadata):
         contexts.append(create(cadata=cadata))
-        contexts[-1].verify_flags |= ssl.VERIFY_X509_STRICT  # as from Python 3.13
+        contexts[-1].verify_flags |= ssl.VERIFY_X509_STRICT  # the default of ssl
         return contexts[-1]
 
     monkeypatch.setattr(ssl, "create_default_context", strict_context)

@@ -82,7 +82,7 @@ def test_a_loss_cancels_async_with(name):
                 await asyncio.sleep(TIMEOUT)
                 raise AssertionError("the task was not cancelled")
         await asyncio.wait_for(told.wait(), TIMEOUT)
-        assert sys.version_info < (3, 11) or not asyncio.current_task().cancelling()
+        assert not asyncio.current_task().cancelling()
 
         # A loss that the task sees first does not cancel what follows the with statement.
         with raises("CLAIM_BROKEN"):
@@ -140,7 +140,7 @@ def test_a_loss_cancels_an_async_job_which_is_then_retried(name):
         assert (await client.once(name, job, every=366 * 86400, attempts=2)).value == 2
         with raises("CLAIM_BROKEN"):
             await client.once(name + "/single", job, every=366 * 86400)
-        assert sys.version_info < (3, 11) or not asyncio.current_task().cancelling()
+        assert not asyncio.current_task().cancelling()
 
     asyncio.run(main())
 

@@ -1,4 +1,4 @@
-"""CPython 3.13 and 3.14 can skip __exit__ if a signal interrupts a loop. The forms that the README recommends free the lock anyway."""
+"""A signal that interrupts a loop inside a with statement frees the lock."""
 
 import gc
 import inspect
@@ -20,16 +20,13 @@ def time_limit():
     signal.signal(signal.SIGVTALRM, before)
 
 
-def test_a_loop_in_a_function_of_its_own_frees_a_shared_lock(client, name, time_limit):
-    def work():
+def test_an_interrupted_loop_frees_a_shared_lock(client, name, time_limit):
+    lock = client.lock(name, ttl=600)
+    with pytest.raises(TimeoutError), lock:
         time_limit()
         for i in range(10**10):
             if i < 0:
                 print(i)
-
-    lock = client.lock(name, ttl=600)
-    with pytest.raises(TimeoutError), lock:
-        work()
     assert free(name)
 
 
@@ -48,7 +45,7 @@ def test_a_lock_that_its_with_statement_creates_is_freed(client, name, time_limi
 
 
 def test_a_lock_stays_held_after_the_same_calls_as_those_of_a_skipped_exit(client, name, caplog):
-    """ExitStack.pop_all makes these calls from Python 3.15 on, as any helper may before. The program goes on using the lock."""
+    """ExitStack.pop_all makes these calls, as any helper may. The program goes on using the lock."""
     lock = client.lock(name, ttl=600)
     undo = inspect.getattr_static(type(lock), "__exit__").__get__(lock, type(lock))
     lock.__enter__()

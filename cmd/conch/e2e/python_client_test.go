@@ -54,35 +54,11 @@ func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 
-// TestPythonClientWorksOnOldestAndRecentPython runs all of those tests on the oldest Python that the package allows, and on a recent
-// one with Celery and FastAPI. Both have gevent.
-func TestPythonClientWorksOnOldestAndRecentPython(t *testing.T) {
-	tier.Require(t, tier.Full, "installs Python from conda-forge")
+// TestPythonClientWorksWithFrameworks runs all of those tests with Celery, FastAPI and gevent installed.
+func TestPythonClientWorksWithFrameworks(t *testing.T) {
+	tier.Require(t, tier.Full, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
-	programs.Require(t, "micromamba")
-	for _, packages := range []string{"python=3.8 gevent", "python=3.13 celery=5 fastapi uvicorn gevent"} {
-		t.Run(packages, func(t *testing.T) {
-			prefix := filepath.Join(t.TempDir(), "python")
-			create := []string{"micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "pytest"}
-			runInstaller(t, "", append(create, strings.Fields(packages)...)...)
-			runPytest(t, filepath.Join(prefix, "bin", "python"), "")
-		})
-	}
-}
-
-// TestPythonClientWorksOnNewestPython runs the tests on the newest Python, because the ownership of a lock depends on how the interpreter
-// runs a with statement. Python 3.14 can skip __exit__.
-func TestPythonClientWorksOnNewestPython(t *testing.T) {
-	tier.Require(t, tier.Release, "installs Python from conda-forge")
-	programs.Require(t, "micromamba")
-	t.Parallel()
-	for version, tests := range map[string]string{"python=3.14": "tests/test_time_limits.py", "python>=3.15": "tests"} {
-		t.Run(version, func(t *testing.T) {
-			prefix := filepath.Join(t.TempDir(), "python")
-			runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "pytest", version)
-			runPytest(t, filepath.Join(prefix, "bin", "python"), "not slow and not deadline and not full", tests)
-		})
-	}
+	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent"), "")
 }
 
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the

@@ -46,12 +46,8 @@ func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
 func installFromPyPI(t *testing.T, packages ...string) string {
 	t.Helper()
 	python, dir := programs.Path(t, "python3-pip"), t.TempDir()
-	// Debian's venv cannot install pip without a further package, so the pip of the outer interpreter fills the environment.
 	runInstaller(t, dir, python, "-m", "venv", "--without-pip", dir)
-	sites, err := filepath.Glob(filepath.Join(dir, "lib", "python*", "site-packages"))
-	if err != nil || len(sites) != 1 {
-		t.Fatalf("the virtual environment has the package directories %q (glob error: %v), want exactly one", sites, err)
-	}
-	runInstaller(t, dir, append([]string{python, "-m", "pip", "install", "-q", "--target", sites[0]}, packages...)...)
-	return filepath.Join(dir, "bin", "python")
+	installed := filepath.Join(dir, "bin", "python")
+	runInstaller(t, dir, append([]string{python, "-m", "pip", "--python", installed, "install", "-q"}, packages...)...)
+	return installed
 }

@@ -255,7 +255,7 @@ func TestDocumentedPostgresFencingNeverReportsFalseSuccessOnFaults(t *testing.T)
 	sh.mustRun(t, `psql -Xc "CREATE TABLE orders (item text)"`+"\n"+install)
 
 	for _, client := range []struct{ name, probe, recipe, file, interpreter string }{
-		{"psycopg", "/usr/bin/python3 -c 'import psycopg'", "import os, psycopg", "program.py", "/usr/bin/python3"},
+		{"psycopg", "python3 -c 'import psycopg'", "import os, psycopg", "program.py", "python3"},
 		{"node-postgres", `node -e 'require("pg")'`, "import pg", "program.mjs", "node"},
 	} {
 		op := faultyOperation{

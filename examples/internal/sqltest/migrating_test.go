@@ -62,7 +62,7 @@ func pythonRollout(t *testing.T, text, oldLockAwaited string) rollout {
 	command := func(program string) string {
 		path := filepath.Join(t.TempDir(), "report.py")
 		requireNoError(t, os.WriteFile(path, []byte(program), 0o600))
-		return "env PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=" + absolutePath(t, "../../../clients/python") + " /usr/bin/python3 " + path
+		return "env PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=" + absolutePath(t, "../../../clients/python") + " python3 " + path
 	}
 	old := strings.Replace(both, `with conch.lock("report"):`, "if True:", 1)
 	return rollout{command(old), command(both), etcdRollout(t).conch, oldLockAwaited}

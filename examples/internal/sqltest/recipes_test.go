@@ -79,7 +79,7 @@ func TestPostgresRecipesRejectStaleTokens(t *testing.T) {
 	for _, client := range []struct{ name, probe, interpreter, unchanged, documented string }{
 		{"psql", "psql --version", "sh", "psql -Xc " + insert, ""},
 		{
-			"psycopg", "/usr/bin/python3 -c 'import psycopg'", "/usr/bin/python3",
+			"psycopg", "python3 -c 'import psycopg'", "python3",
 			"import psycopg\npsycopg.connect(autocommit=True).execute(" + insert + ")", recipeFromDocs(t, "import os, psycopg"),
 		},
 		{

@@ -99,7 +99,7 @@ type rowHolder struct {
 
 func startRowHolder(t *testing.T, env []string, recipe, amounts string, pauseBeforeCall int) *rowHolder {
 	t.Helper()
-	cmd := exec.Command("/usr/bin/python3", "-B", "testdata/row_holder.py", recipe, amounts, fmt.Sprint(pauseBeforeCall))
+	cmd := exec.Command("python3", "-B", "testdata/row_holder.py", recipe, amounts, fmt.Sprint(pauseBeforeCall))
 	cmd.Env = append(os.Environ(), env...)
 	output, err := cmd.StdoutPipe()
 	requireNoError(t, err)

@@ -1,4 +1,4 @@
-"""Distributed locks and leader election with Conch, for Python 3.8 and later. Install the package, or copy conch.py.
+"""Distributed locks and leader election with Conch, for Python 3.15 and later. Install the package, or copy conch.py.
 
     import conch
 

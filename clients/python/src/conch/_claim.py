@@ -11,7 +11,7 @@ from typing import Any, Coroutine, List, Optional, Type, TypeVar, Union
 from ._callers import _Caller, _caller
 from ._clock import _now
 from ._errors import ConchError, Lost, NotGranted, _invalid
-from ._events import _T, _complete, _wait_for
+from ._events import _complete, _wait_for
 from ._guard import _follow_lifetime
 from ._hold import _Hold
 from ._holds import _enclosing
@@ -22,13 +22,6 @@ from ._options import _Duration, _timeout_seconds
 from ._scope import _enter_scope, _exits_scope, _Scope
 
 _C = TypeVar("_C", bound="_Claim")
-
-
-def _coroutine_function(function: _T) -> _T:
-    """Mark a function that returns a coroutine, so that asyncio and unittest.mock treat it like async def."""
-    vars(function)["_is_coroutine"] = getattr(asyncio.coroutines, "_is_coroutine", None)  # before Python 3.12
-    getattr(inspect, "markcoroutinefunction", id)(function)
-    return function
 
 
 class _Claim:
@@ -112,12 +105,12 @@ class _Claim:
         """Raise Lost unless the lock is still held. This sends no request, so call it before each step of the protected work."""
         self._checked(_caller())
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def __aenter__(self: _C) -> Coroutine[Any, Any, _C]:
         return self._enter(self._scope("__aexit__"), self._lock.options.wait, blocking=False)
 
     @_exits_scope
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def __aexit__(
         self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType], *,
         scope: Optional[_Scope] = None,
@@ -325,27 +318,27 @@ class AsyncClaim(_Claim):
 
     # These methods note the calling task before they return a coroutine, because wait_for and shield run it in another task.
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
         """Acquire the lock. Return False if it was not granted in time. Without a timeout, the option wait of the lock applies."""
         return self._acquire(_Scope(), self._wait_of(blocking, timeout), _caller(), False)
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def release(self, *, token: Optional[int] = None) -> Coroutine[Any, Any, None]:
         """Release the lock. Raise Lost if the lock was lost before. A second call does nothing. See Claim.release."""
         return self._release(token, _caller(), False)
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def wait_lost(self, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
         """Wait until the lock is lost or released, and return True. Return False if it is still held after the timeout."""
         return self._wait_lost(timeout, _caller(), False)
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def put(self, key: str, value: str, *, temporary: bool = False) -> Coroutine[Any, Any, None]:
         """Set a key in the key-value store, but only while the lock is held. Raise Lost otherwise. See Claim.put."""
         return self._put(key, value, temporary, _caller(), False)
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def set_value(self, value: str) -> Coroutine[Any, Any, None]:
         """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its attribute predecessor."""
         return self._set_value(value, _caller(), False)
@@ -354,7 +347,7 @@ class AsyncClaim(_Claim):
         """Return the waiting candidates of the election, in the order in which they would be elected."""
         return await self._candidates(False)
 
-    @_coroutine_function
+    @inspect.markcoroutinefunction
     def transfer(self, to: Union[Candidate, str]) -> Coroutine[Any, Any, None]:
         """Transfer the leadership to a waiting candidate, given as a Candidate or a session ID. Stop the leader's work first."""
         return self._transfer(to, _caller(), False)

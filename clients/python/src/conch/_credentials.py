@@ -11,7 +11,6 @@ from typing import Dict, Optional, Tuple
 from ._cluster_url import _CLUSTER_NAME, _ClusterURL, _trust_anchor
 
 _MAX_TLS_CONTEXTS = 8
-_PARTIAL_CHAIN = 0x80000  # ssl.VERIFY_X509_PARTIAL_CHAIN, which has that name only from Python 3.10 on
 # An access token, a cluster URL, a JWT, or PEM text, also in base64.
 _SECRET = re.compile(r"(?s)^[\s\"']*(Bearer\s+)?(conch_|eyJ|LS0tLS1).{50}|:conch_.{50}|-----(BEGIN|END)")
 _TOKEN_FORM = re.compile(r"conch_\w+|e[\w-]+\.[\w-]+\.[\w-]*", re.ASCII)  # an access token or a JWT
@@ -129,9 +128,9 @@ class _Credentials:
         context = ssl.create_default_context(cadata=_trust_anchor(self.cluster_key) if self.cluster_key else text)
         # ssl can check only the name that it sends, which the certificate may lack. The cluster key signs only for nodes.
         context.check_hostname = not self.cluster_key
-        # Python 3.13 also rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
+        # Strict verification rejects a CA certificate without the key usage extension, which openssl omits and the other clients accept.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        context.verify_flags |= _PARTIAL_CHAIN  # an issuing CA is trusted without its root
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an issuing CA is trusted without its root
         return context
 
 

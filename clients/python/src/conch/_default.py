@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple
+from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple, Unpack
 
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
 from ._events import _T
 from ._job_result import JobRun, _JobOutcome
-from ._options import Unpack, _Duration, _OnLost, _suggests_wait
+from ._options import _Duration, _OnLost, _suggests_wait
 from ._zone_name import _Zone
 
 _VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"

@@ -5,8 +5,6 @@ Threads and tasks run the same coroutines. With blocking=True a coroutine blocks
 A signal handler can raise an exception between any two lines that a caller runs, or call the client again there. Code that runs
 on a caller's thread therefore holds no mutex and does no I/O. It changes shared state only by single operations on built-in
 containers, and its steps can be repeated. threading.Event and concurrent.futures do not meet these rules.
-
-A shared dict is copied with list(). Before Python 3.12, dict.copy can run the garbage collector, and with it other threads.
 """
 
 from __future__ import annotations

@@ -10,7 +10,6 @@ import contextlib
 import functools
 import importlib
 import os
-import socket
 import sys
 from collections import deque
 from typing import Any, Callable, Optional, Protocol
@@ -132,8 +131,8 @@ class _EventletBridge:
                 self._reader.recv(4096)
             while self._callbacks:
                 self._callbacks.popleft()()
-            with contextlib.suppress(socket.timeout):
-                trampoline(self._reader.fileno(), read=True, timeout=_EVENTLET_WAIT, timeout_exc=socket.timeout)
+            with contextlib.suppress(TimeoutError):
+                trampoline(self._reader.fileno(), read=True, timeout=_EVENTLET_WAIT, timeout_exc=TimeoutError)
 
 
 def _green() -> Optional[_Green]:

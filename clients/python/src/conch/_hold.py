@@ -6,7 +6,6 @@ import asyncio
 import logging
 import math
 import os
-import sys
 import threading
 import weakref
 from typing import Callable, List, Optional
@@ -235,8 +234,6 @@ class _Hold(_HoldState):
         elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
             guard.warned = True
             advice = "it stays held until release() is called, or its object is garbage collected"
-            if sys.version_info[:2] in ((3, 13), (3, 14)):
-                advice += "; this Python can skip __exit__ if a signal interrupts a loop in the block, so move the loop into a function"
             message = "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s"
             _log_later(logging.WARNING, message, self.name, advice)
 

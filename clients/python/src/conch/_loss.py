@@ -81,9 +81,9 @@ class _LossHandler:
             _log.exception("on_lost of %r failed", options.name)
 
     def take_back_cancellation(self) -> bool:
-        """Report whether the loss, and nothing else, has cancelled the task. Before Python 3.11 tasks do not count cancellations."""
+        """Report whether the loss, and nothing else, has cancelled the task."""
         task, self._cancelled = self._cancelled, None
-        return task is not None and not getattr(task, "uncancel", int)()
+        return task is not None and not task.uncancel()
 
 
 def _loss_cancels(hold: _Hold) -> bool:

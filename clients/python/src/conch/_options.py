@@ -10,21 +10,10 @@ import os
 import socket
 import sys
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Mapping, NamedTuple, Optional, TypeVar, Union, cast
+from typing import Any, Callable, Dict, Iterable, List, Mapping, NamedTuple, Optional, TypeVar, Union, cast
 
 from ._errors import Lost, _invalid
 from ._messages import _utf8
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack as Unpack
-else:
-
-    class Unpack:
-        """Stands in for typing.Unpack, which needs Python 3.11, when a program resolves the annotations."""
-
-        def __class_getitem__(cls, options: object) -> object:
-            return Any
-
 
 _Duration = Union[float, timedelta]  # a number counts seconds
 _OnLost = Union[Callable[[Lost], object], Callable[[], object], None]

@@ -83,7 +83,7 @@ call, client = runtime.call, runtime.new_client()
 
 def in_child(function):
     """Run a function in a forked process, and return the function that checks its success."""
-    warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)  # of Python 3.12 and later
+    warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
     child = os.fork()
     if child == 0:
         try:
