@@ -1,6 +1,6 @@
 /* oxlint-disable no-unused-private-class-members */
 /**
- * Locks and elections of Conch, for Node 18 and later. Copy this file, and conch.d.mts for TypeScript.
+ * Locks and elections of Conch, for Node 26 and later. Copy this file, and conch.d.mts for TypeScript.
  *
  *     import * as conch from "./conch.mjs";
  *
@@ -10,7 +10,7 @@
  *       await lock.put("backup/last", "done");  // sets a key, but only while the lock is held
  *     });
  *
- * In Node 24 and TypeScript a block can hold the lock: `await using lock = await conch.lock("backup");`
+ * A block can hold the lock: `await using lock = await conch.lock("backup");`
  *
  * Set CONCH_URL to the URL that conch access prints, or pass it to new Client. Without a URL, CONCH_ENDPOINTS lists the nodes
  * (host:port, with commas between them), CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and

@@ -1,6 +1,5 @@
 // The access token and the TLS options of a connection, from the settings and the files that they name.
 
-import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import * as nodeTls from "node:tls";
@@ -11,8 +10,6 @@ import { ConchError } from "./errors.mjs";
 /** @import { readSettings } from "./config.mjs" */
 
 const maxContexts = 16;
-const certificatePattern = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-const trustedForServers = Buffer.from("300c300a06082b06010505070301", "hex"); // the trust settings of OpenSSL, with only serverAuth
 
 /**
  * Parsing the system's CA bundle takes about 100 ms, so all clients share these.
@@ -23,25 +20,14 @@ let contexts = []; // most recently used first
 /** @param {string} label @param {Buffer} der */
 const toPem = (label, der) => `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
 
-/**
- * Makes every certificate a trust anchor, as in the other clients. OpenSSL accepts an issuing CA without its root only with trust
- * settings, and Node 18 lacks allowPartialTrustChain. Deno needs no such settings, and warns of them.
- * @param {string} pem
- */
-function trustIssuingCAs(pem) {
-  if (process.versions.deno) return pem;
-  return pem.replace(certificatePattern, (certificate) => {
-    const parsed = new X509Certificate(certificate);
-    return parsed.checkIssued(parsed) ? certificate : toPem("TRUSTED CERTIFICATE", Buffer.concat([parsed.raw, trustedForServers]));
-  });
-}
-
 /** Returns the options of tls.connect. Equal settings get the same object. @param {Record<string, any>} given */
 function tlsOptions(given) {
   // Any two secure contexts are deeply equal, because their contents are native.
   let entry = contexts.find((cached) => cached.given.secureContext === given.secureContext && isDeepStrictEqual(cached.given, given));
   if (!entry) {
-    const options = { ...given, ca: given.ca ? [given.ca].flat().map((pem) => trustIssuingCAs(Buffer.from(pem).toString())) : undefined };
+    // Every given certificate is a trust anchor, as in the other clients, so an issuing CA needs no root.
+    const ca = given.ca ? [given.ca].flat().map((pem) => Buffer.from(pem).toString()) : undefined;
+    const options = { allowPartialTrustChain: Boolean(ca), ...given, ca };
     entry = { given, options: { secureContext: nodeTls.createSecureContext(options), ...options } };
   }
   contexts = [entry, ...contexts.filter((other) => other !== entry)].slice(0, maxContexts);
@@ -49,10 +35,10 @@ function tlsOptions(given) {
 }
 
 /**
- * Returns the CAs that this thread trusts by default. Each thread has its own, except in versions of Node that lack the function.
+ * Returns the CAs that this thread trusts by default. Each thread has its own, except in runtimes that lack the function.
  * @returns {string[] | undefined} The same array until the program changes the CAs.
  */
-export const defaultCAs = () => /** @type {any} */ (nodeTls).getCACertificates?.();
+export const defaultCAs = () => nodeTls.getCACertificates?.();
 
 /** Returns the text of a file, without a byte order mark. @param {string | undefined} file */
 const readText = (file) => file && readFileSync(file, "utf8").replace(/^\uFEFF/, "");

@@ -32,17 +32,6 @@ function causesOf(error) {
   return causes;
 }
 
-/** Returns a promise with the function that fulfills it. Node 18 lacks Promise.withResolvers. */
-function deferred() {
-  /** @type {(value?: any) => void} */
-  let resolve = () => {};
-  /** @type {Promise<any>} */
-  const promise = new Promise((fulfill) => {
-    resolve = fulfill;
-  });
-  return { promise, resolve };
-}
-
 /** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
 function parsePredecessor(message) {
   if (!message?.ended) return undefined;
@@ -102,10 +91,13 @@ export class Hold {
   #controller;
   #isRetained = false;
   #isSettled = false;
-  #decided = deferred();
-  #closed = deferred();
-  #settled = deferred();
-  #finished = deferred();
+  /** @type {PromiseWithResolvers<void>} */
+  #decided = Promise.withResolvers();
+  #closed = Promise.withResolvers();
+  /** @type {PromiseWithResolvers<void>} */
+  #settled = Promise.withResolvers();
+  /** @type {PromiseWithResolvers<void>} */
+  #finished = Promise.withResolvers();
 
   /**
    * Sends the request.

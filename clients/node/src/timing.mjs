@@ -26,7 +26,7 @@ export function onAbort(signal, callback) {
 }
 
 /**
- * Returns a signal that aborts with the first of two signals, until unlink is called. Node 18 lacks AbortSignal.any.
+ * Returns a signal that aborts with the first of two signals, until unlink is called. AbortSignal.any cannot be unlinked.
  * @param {AbortSignal} first @param {AbortSignal | undefined} second
  * @returns {{ signal: AbortSignal, unlink: () => void }}
  */

@@ -21,7 +21,7 @@ import (
 )
 
 // runNodeTests runs the files of clients/node/test that match a pattern. They use node:test.
-func runNodeTests(t *testing.T, node, pattern string, env []string) {
+func runNodeTests(t *testing.T, pattern string, env []string) {
 	t.Helper()
 	dir := absolutePath(t, filepath.Join(repository, "clients", "node"))
 	files, err := filepath.Glob(filepath.Join(dir, "test", pattern))
@@ -32,7 +32,7 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	defer running.Wait()
 	for _, file := range files {
 		running.Go(func() {
-			t.Run(filepath.Base(file), func(t *testing.T) { mustRunProgram(t, dir, env, node, file) })
+			t.Run(filepath.Base(file), func(t *testing.T) { mustRunProgram(t, dir, env, "node", file) })
 		})
 	}
 }
@@ -41,14 +41,14 @@ func runNodeTests(t *testing.T, node, pattern string, env []string) {
 func TestNodeClientPassesItsUnitTests(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the clients in other languages")
 	t.Parallel()
-	runNodeTests(t, "node", "*.test.mjs", nil)
+	runNodeTests(t, "*.test.mjs", nil)
 }
 
 // TestNodeClientMeetsItsDeadlines runs the tests of the Node client that need no cluster, but depend on a real TTL or timeout.
 func TestNodeClientMeetsItsDeadlines(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for timeouts")
 	testenv.RequireIdle(t, "the tests have short TTLs and timeouts")
-	runNodeTests(t, "node", "deadlines/*.test.mjs", nil)
+	runNodeTests(t, "deadlines/*.test.mjs", nil)
 }
 
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
@@ -56,22 +56,7 @@ func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
 	testenv.RequireIdle(t, "the clients have the default TTL")
 	programs.Require(t, "node")
-	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
-}
-
-// TestNodeClientWorksOnOldestSupportedNodeJS runs the tests of the Node client, and its package, on the oldest Node that package.json
-// allows.
-func TestNodeClientWorksOnOldestSupportedNodeJS(t *testing.T) {
-	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
-	testenv.RequireIdle(t, "some tests have short TTLs")
-	programs.Require(t, "micromamba")
-	prefix := filepath.Join(t.TempDir(), "node18")
-	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
-	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startCluster(t))
-	runNodeTests(t, node, "*.test.mjs", nil)
-	runNodeTests(t, node, "deadlines/*.test.mjs", nil)
-	runNodeTests(t, node, "cluster/*.test.mjs", env)
-	mustRunProgram(t, installNodePackage(t), env, node, "program.cjs")
+	runNodeTests(t, "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
 // runInstaller runs a package manager, which may take longer than mustRunProgram allows.
@@ -114,8 +99,8 @@ func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Jest and TypeScript from npm")
 	t.Parallel()
 	dir := installNodePackage(t)
-	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0",
-		"typescript@5.9.3", "@types/node@18.19.130")
+	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@30.5.2",
+		"typescript@7.1.2", "@types/node@26.6.13")
 	t.Run("jest", func(t *testing.T) {
 		// With --detectOpenHandles, Jest exits only if the client has left nothing that keeps the process alive.
 		mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles",

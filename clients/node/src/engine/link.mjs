@@ -77,7 +77,7 @@ export class Link {
     this.#socket = tls ? connectTls({ ...handshakeOptions(tls, host, isStandby), ...target }) : connectTcp(target);
     this.#socket.setNoDelay(true).unref(); // callers keep the process alive while they wait
     this.#socket.on(tls ? "secureConnect" : "connect", () => owner.run(() => this.#onConnected()));
-    this.#socket.on("data", (chunk) => owner.run(() => this.#onData(chunk)));
+    this.#socket.on("data", (/** @type {Buffer} */ chunk) => owner.run(() => this.#onData(chunk)));
     this.#socket.on("error", (error) => owner.run(() => this.#onError(error)));
     this.#socket.on("close", () => owner.run(() => this.#onError(undefined)));
   }
