@@ -90,7 +90,7 @@ page-types: npm-tools ## check the types of the web UI and the Node client, and 
 
 # The options make Maven's short run cheaper. With CONCH, the tests start nodes of that binary.
 java-smoke: ## build and lint the Java client, and run only its tests without timers
-java-client: ## build, lint and test the Java client; needs JDK 17 and Maven
+java-client: ## build, lint and test the Java client; needs JDK 25 and Maven 3.10
 java-all: ## the same with its adapters
 java-smoke: MAVEN_SELECTION := -pl client -Dtest=ClusterUrlTest,CodecTest,ConfigTest,DrpcTest
 java-client: MAVEN_SELECTION := -pl client

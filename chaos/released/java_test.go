@@ -65,7 +65,7 @@ func downloadJapicmp(t *testing.T) string {
 	dir := t.TempDir()
 	artifact := "com.github.siom79.japicmp:japicmp:" + japicmpVersion + ":jar:jar-with-dependencies"
 	cmd := javaclient.MavenCommand(t.Context(), dir,
-		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy", "-Dartifact="+artifact, "-DoutputDirectory="+dir)
+		"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy", "-Dartifact="+artifact, "-DoutputDirectory="+dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("download japicmp: %v\n%s", err, out)
 	}

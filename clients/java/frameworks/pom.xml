@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
   An application's view of the installed adapters. It has no parent, and is not a module of the build, so that Maven resolves its
-  dependencies from the published POMs. TestJavaAdaptersWorkInFrameworks runs it with each JDK,
+  dependencies from the published POMs. TestJavaAdaptersWorkInFrameworks runs it
   with and without the profile "previous".
 -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -12,10 +12,10 @@
   <version>1</version>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <frameworks>current</frameworks>
-    <shedlock.version>7.10.1</shedlock.version>
+    <shedlock.version>7.12.0</shedlock.version>
     <spring-integration.version>7.2.1</spring-integration.version>
   </properties>
 
@@ -60,7 +60,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.14.5</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
     <!-- This is the last published version of ShedLock's test suite for providers. -->
@@ -84,11 +84,11 @@
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
         <configuration>
           <proc>none</proc>
         </configuration>
@@ -107,7 +107,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
         <configuration>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>

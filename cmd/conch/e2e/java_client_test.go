@@ -55,21 +55,6 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	}
 }
 
-// TestJavaClientWorksOnNewJDK runs the JUnit tests of the client on a current JDK that denies sun.misc.Unsafe, and has virtual threads.
-func TestJavaClientWorksOnNewJDK(t *testing.T) {
-	tier.Require(t, tier.Full, "runs the tests of the Java client again")
-	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
-	requireJava(t)
-	home := javaclient.NewJDK(t)
-	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test",
-		"-Djvm="+filepath.Join(home, "bin", "java"), "-Dtest.jvm.options=--sun-misc-unsafe-memory-access=deny")
-	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+binary)
-	out, err := cmd.CombinedOutput()
-	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*PoolTest`).Match(out) {
-		t.Fatalf("Maven ended with error %v, want no error and a run of PoolTest without skipped tests:\n%s", err, out)
-	}
-}
-
 // TestJavaPackageWorksInStandaloneProject installs the client, and runs a new project outside the checkout, which also has the program
 // of the README.
 func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
@@ -84,8 +69,8 @@ func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 	must(t, err)
 	example := regexp.MustCompile("(?s)```java [^\n]*\n(.*?)```\n```text\n(.*?)```").FindSubmatch(page)
 	must(t, os.WriteFile(filepath.Join(project, "src", "main", "java", "Example.java"), example[1], 0o600))
-	must(t, maven.Run(ctx, project, "-Dconch.version="+cli.Release, "org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile",
-		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"))
+	must(t, maven.Run(ctx, project, "-Dconch.version="+cli.Release, "org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile",
+		"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"))
 	if jars, err := filepath.Glob(filepath.Join(project, "target", "dependency", "*")); len(jars) != 1 {
 		t.Fatalf("the project has the dependencies %q (glob error: %v), want only the client", jars, err)
 	}

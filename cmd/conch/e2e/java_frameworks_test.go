@@ -38,8 +38,8 @@ func TestJavaReadmeDependencyMatchesFrameworkTestPOM(t *testing.T) {
 	}
 }
 
-// TestJavaAdaptersWorkInFrameworks runs the adapters, and the README's JUnit fixture, in an application with each JDK
-// and each major version of the frameworks.
+// TestJavaAdaptersWorkInFrameworks runs the adapters, and the README's JUnit fixture, in an application with each
+// major version of the frameworks.
 func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
 	testenv.RequireIdle(t, "the applications have the default TTL")
@@ -55,12 +55,8 @@ func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
 	maven.Env = []string{"CONCH=" + binary, "PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH")}
 
 	for frameworks, profile := range map[string]string{"current": "-P!previous", "previous": "-Pprevious"} {
-		t.Run(frameworks+"/default JDK", func(t *testing.T) {
+		t.Run(frameworks, func(t *testing.T) {
 			must(t, maven.Run(ctx, project, "test", profile))
-		})
-		t.Run(frameworks+"/new JDK", func(t *testing.T) {
-			home := javaclient.NewJDK(t)
-			must(t, maven.Run(ctx, project, "test", profile, "-Djvm="+filepath.Join(home, "bin", "java")))
 		})
 	}
 }

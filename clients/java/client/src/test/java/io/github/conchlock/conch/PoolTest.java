@@ -14,8 +14,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.condition.EnabledForJreRange;
-import org.junit.jupiter.api.condition.JRE;
 
 /** Waiting on the threads of a pool, and on virtual threads. */
 class PoolTest extends ClusterFixture {
@@ -40,9 +38,8 @@ class PoolTest extends ClusterFixture {
   }
 
   @Test
-  @EnabledForJreRange(min = JRE.JAVA_21)
   void thousandVirtualThreadsWaitTogether() throws Exception {
-    pool = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+    pool = Executors.newVirtualThreadPerTaskExecutor();
     runBurst(1_000, 1_000);
   }
 
