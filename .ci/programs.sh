@@ -20,13 +20,16 @@ is_installed() {
 	return 1
 }
 
-# missing_packages TIERS SOURCE prints the packages of one source that the tiers need and this machine lacks.
+# missing_packages TIERS SOURCE prints the packages of one source that the tiers need and this machine lacks. It prints all packages
+# of PyPI, because a module of another Python does not replace them.
 missing_packages() {
 	local name first_tier source packages rest places
 	while read -r name first_tier source packages rest; do
 		[[ $name != '#'* && $source == "$2" && " $1 " == *" $first_tier "* ]] || continue
 		read -ra places <<<"${rest:-$name}"
-		is_installed "${places[@]}" </dev/null || tr , '\n' <<<"$packages"
+		if [ "$source" = pypi ] || ! is_installed "${places[@]}" </dev/null; then
+			tr , '\n' <<<"$packages"
+		fi
 	done <testkit/programs/programs.txt | sort -u
 }
 
@@ -66,13 +69,7 @@ install_conda() {
 # install_programs TIERS MICROMAMBA PREFIX installs what the tiers need, and sets PATH and the variables of programs.txt.
 install_programs() {
 	local tiers=$1 micromamba=$2 prefix=$3 missing
-	mapfile -t missing < <(missing_packages "$tiers" manual)
-	if [ "${#missing[@]}" -gt 0 ]; then
-		echo "ci: install these programs where the user who runs the tests finds them: ${missing[*]}" >&2
-		exit 1
-	fi
-
-	# The prefix is not on the PATH yet, so that the Python or JDK of a conda-forge package does not pass for Debian's.
+	# The prefix is not on the PATH yet, so that a program that came with a conda-forge package does not pass for Debian's.
 	mapfile -t missing < <(missing_packages "$tiers" debian)
 	[ "${#missing[@]}" = 0 ] || install_debian "${missing[@]}"
 
@@ -81,9 +78,8 @@ install_programs() {
 	[ "${#missing[@]}" = 0 ] || install_conda "$micromamba" "$prefix" "${missing[@]}"
 	[ ! -x "$prefix/bin/prometheus" ] || export KUBERNETES_PROMETHEUS=${KUBERNETES_PROMETHEUS:-$prefix/bin/prometheus}
 
-	mapfile -t missing < <(missing_packages "$tiers" jdk)
-	if [ "${#missing[@]}" -gt 0 ]; then
-		export NEW_JAVA_HOME=$prefix-jdk/lib/jvm
-		[ -d "$NEW_JAVA_HOME" ] || install_conda "$micromamba" "$prefix-jdk" "${missing[@]}"
-	fi
+	mapfile -t missing < <(missing_packages "$tiers" pypi)
+	"python$(<.python-version)" -m venv "$prefix-python"
+	"$prefix-python/bin/pip" install -q --disable-pip-version-check "${missing[@]}"
+	PATH=$prefix-python/bin:$PATH
 }

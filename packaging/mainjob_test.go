@@ -77,10 +77,10 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 		},
 		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archiveName() +
 			"; conch/conch version", testVersion, "conch", shellWorker},
-		{"wheel", "python3-venv", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
-		{"sdist", "python3-venv", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
 		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, testVersion, "", nodeWorker},
-		{"pip from git", "python3-venv", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
+		{"pip from git", "python3", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
 		{"npm from git", "npm", npm + documented("npm install ") + "\nnpm ls", cli.Release, "", nodeWorker},
 		{"go install from git", "go", "git config --global url." + repository + ".insteadOf " + repositoryURL +
 			"\nGOPRIVATE=github.com/conch-lock GOBIN=$PWD/bin go install " + documented("go install ") + "\nbin/conch version",

@@ -30,13 +30,14 @@ jobs:
           fi
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
+      - uses: actions/setup-python@v6 # It reads .python-version.
       - name: Build the artifacts
         env:
           PRIVATE_KEY: ${{ secrets.SIGNING_KEY }}
@@ -150,7 +151,7 @@ jobs:
           name: dist
       - uses: actions/setup-node@v6
         with:
-          node-version: 24 # Trusted publishing needs npm 11.5.1 or newer.
+          node-version: 26
       - name: Publish the Node client
         env:
           DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}

@@ -99,8 +99,7 @@ func parseList(text string) (map[string]entry, error) {
 	installers := map[string]string{
 		"debian": "apt-get install",
 		"conda":  "micromamba install -c conda-forge",
-		"jdk":    "set NEW_JAVA_HOME to the home directory of",
-		"manual": "install",
+		"pypi":   "pip install",
 	}
 	entries := map[string]entry{}
 	for line := range strings.Lines(text) {

@@ -39,13 +39,13 @@ func TestRequireSkipsForMissingProgramAndFailsForUnlistedName(t *testing.T) {
 }
 
 func TestRequireFailsForInstalledProgramOfLaterTier(t *testing.T) {
-	t.Setenv("NEW_JAVA_HOME", t.TempDir())
-	const rejection = "fail new-jdk is installed only from the full tier on: " +
+	t.Setenv("KUBERNETES_PROMETHEUS", t.TempDir())
+	const rejection = "fail prometheus-kubernetes is installed only from the full tier on: " +
 		"call tier.Require first, or change the program's tier in programs.txt"
 	for selected, want := range map[string]string{"full": "", "release": rejection, "ci": rejection, "quick": rejection} {
 		t.Setenv(tier.Variable, selected)
 		r := &outcomeRecorder{TB: t}
-		Require(r, "new-jdk")
+		Require(r, "prometheus-kubernetes")
 		if r.outcome != want {
 			t.Errorf("in the %s tier, Require had the outcome %q, want %q", selected, r.outcome, want)
 		}

@@ -38,7 +38,7 @@ var excludedKazooTests = map[string]string{
 // Many of the tests wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
 func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
 	tier.Require(t, tier.Full, "runs a third-party suite that needs an idle machine")
-	programs.Require(t, "python3-kazoo", "python3-pytest", "python3-objgraph")
+	programs.Require(t, "python3-kazoo", "debian-pytest", "python3-objgraph")
 	const python, kazoo = "/usr/bin/python3", "/usr/lib/python3/dist-packages/kazoo/tests" // The exclusions fit Debian's version.
 	c := startConch(t, 3)
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
