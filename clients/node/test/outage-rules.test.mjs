@@ -1,6 +1,6 @@
 // The rules for an outage that all clients share, on a clock that the test moves.
 
-import { skip } from "./virtual-clock.mjs";
+import { skip, skipAtReadings } from "./virtual-clock.mjs";
 import assert from "node:assert";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -86,4 +86,14 @@ test("a holder that stops late in a long outage confirms its stop when the clust
   await pass(60_000, 60_000);
   recover();
   await until(() => node.sent("closeSession").length);
+});
+
+test("a pause while the engine sets its timer causes no warning from Node", async (t) => {
+  const { client } = await start(t);
+  const lock = await client.lock("job", { ttlMs: 600_000 });
+  const emitWarning = t.mock.method(process, "emitWarning", () => {});
+  skipAtReadings(20, 2000);
+  await sleep(1100); // the engine wakes at least once a second
+  await lock.release();
+  assert.deepStrictEqual(emitWarning.mock.calls.map((call) => call.arguments), []);
 });

@@ -130,6 +130,6 @@ export class Engine {
     const wake = () => {
       this.#timerAt = Infinity;
     };
-    this.#timer = setTimeout(() => this.run(wake), Math.ceil(time - now())).unref();
+    this.#timer = setTimeout(() => this.run(wake), Math.max(0, Math.ceil(time - now()))).unref();
   }
 }
