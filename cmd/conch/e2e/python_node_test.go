@@ -25,7 +25,8 @@ func TestPythonLockIsExclusiveAmongThreadsAndNotInheritedByFork(t *testing.T) {
 		"CONCH_TIMEOUT=3m",
 		"PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}, "python3", "-X", "dev", "-W", "error", "-c", `
-import conch, os, pickle, subprocess, sys, threading, time
+import conch, os, pickle, subprocess, sys, threading, time, warnings
+warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)  # the README announces it
 lock, inside = conch.lock("shared", ttl=600), []
 
 def work():
