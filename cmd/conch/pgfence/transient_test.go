@@ -31,9 +31,9 @@ func TestOutageIsTransientAndWrongSetupIsNot(t *testing.T) {
 
 func TestAdvanceRetriesAnOutageForAMinuteAndAWrongSetupNever(t *testing.T) {
 	for cause, want := range map[error]time.Duration{
-		io.ErrUnexpectedEOF:            AdvanceTimeout,
-		pgconn.ErrReadOnlyConnection:   AdvanceTimeout,
-		&pgconn.PgError{Code: "57P03"}: AdvanceTimeout,
+		io.ErrUnexpectedEOF:                                                   AdvanceTimeout,
+		pgconn.ErrReadOnlyConnection:                                          AdvanceTimeout,
+		&pgconn.PgError{Code: "57P03"}:                                        AdvanceTimeout,
 		&pgconn.PgError{Code: "08P01", Message: "server conn crashed?"}:       AdvanceTimeout,
 		&pgconn.PgError{Code: "08P01", Message: "no such database: shop"}:     0,
 		&pgconn.PgError{Code: "08P01", Message: "SASL authentication failed"}: 0,
