@@ -10,8 +10,8 @@ async def main():
     client = conch.AsyncClient()
     async with client.lock("awaited"):
         try:
-            await asyncio.wait_for(client.lock("awaited").acquire(), 0.3)
-        except asyncio.TimeoutError:
+            await asyncio.wait_for(asyncio.create_task(client.lock("awaited").acquire()), 0.3)
+        except TimeoutError:
             print("timed out, queue is empty:", until(lambda: not shown("awaited").get("waiters")))
     lock = client.lock("awaited")
     print(await asyncio.wait_for(lock.acquire(), 30), state("awaited"))
