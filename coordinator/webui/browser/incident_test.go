@@ -52,6 +52,16 @@ func TestActionIsNotReportedAsDoneBeforeItIs(t *testing.T) {
 			waitForText(tab, "no longer waits for host-a"), waitForNoText(tab, "The job cannot run"),
 		)
 	})
+	w.run("a run whose row is updated after its host has confirmed the stop", func(w *uiHarness) {
+		got := evalModule(w.t, w.openTab(0, "", desktop), "jobrun.js", `['running', 'lost'].map((result) => {
+			const last = { host: 'host-a', started: 0, token: '7', result };
+			const view = { now: 0, picture: { tables: { jobs: { rows: new Map([['export', { last }]]) } } } };
+			return m.stopQuestion(view, { name: 'export' }, last).done(view);
+		})`)
+		if want := `["Waiting for host-a to confirm that the run has stopped.","The run has lost its lock."]`; got != want {
+			w.t.Errorf("the messages are %s, want %s", got, want)
+		}
+	})
 	w.run("a break whose response is replaced by a proxy", func(w *uiHarness) {
 		w.holdLock("host-a", "deploy")
 		tab := w.openTab(0, "#/lock/deploy", desktop)

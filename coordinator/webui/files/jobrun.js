@@ -68,9 +68,11 @@ export function stopQuestion(v, { name, pause }, { host, started, token }) {
     shell: conch(v, 'locks break', name, `--token ${quoted(token ?? '')} --reason stopped`),
     send: (reason, by) => call('BreakLock', { name, token, reason, by }),
     done({ picture: { tables } }) {
-      if (tables.stopping?.rows.has(token ?? '')) return `Waiting for ${host || 'the host'} to confirm that the run has stopped.`;
-      const last = tables.jobs?.rows.get(name)?.last;
-      return last?.token === token && last?.result !== 'running' ? 'The run has lost its lock.' : '';
+      const last = tables.jobs?.rows.get(name)?.last, isLast = last?.token === token;
+      // The node updates a job's row less often than the stopping holders, so the row can still show the run after its stop.
+      const isStopping = tables.stopping?.rows.has(token ?? '') || (isLast && last?.result === 'running');
+      if (isStopping) return `Waiting for ${host || 'the host'} to confirm that the run has stopped.`;
+      return isLast ? 'The run has lost its lock.' : '';
     },
     wasDone: () => wasEndedBy('LockHistory', name, token, 'broken'),
     stale: 'The run has already ended.',
