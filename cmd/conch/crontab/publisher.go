@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -202,7 +201,12 @@ func (p *publisher) publish() error {
 		var err error
 		s, err = p.openSession()
 		if isRejection(err) {
-			p.reject(err, slices.Collect(maps.Keys(p.encodeListings(0, time.Time{})))...)
+			if !errors.Is(err, sdk.ErrPermissionDenied) { // No job runs without a session, so the workers report that denial.
+				p.logRejection(err)
+			}
+			for key := range p.encodeListings(0, time.Time{}) {
+				p.rejected[key] = time.Now()
+			}
 			return p.publish()
 		}
 		if err != nil {
@@ -320,7 +324,8 @@ func (p *publisher) writeKeys(ctx context.Context, s *listingSession, stopped ti
 		}
 		switch err := apply(sdk.PutOp(key, []byte(value), sdk.OwnedBy(s.ID()))); {
 		case isRejection(err):
-			p.reject(err, key)
+			p.logRejection(err)
+			p.rejected[key] = time.Now()
 		case err != nil:
 			s.values[key] = unknownValue
 			return err
@@ -347,13 +352,10 @@ func isRejection(err error) bool {
 	return errors.Is(err, sdk.ErrPermissionDenied) || errors.Is(err, sdk.ErrLimitReached) || errors.Is(err, sdk.ErrNoSpace)
 }
 
-// reject notes that a role or a quota has rejected keys. It logs only the first of several rejections.
-func (p *publisher) reject(err error, keys ...string) {
+// logRejection logs that a role or a quota has rejected a key, unless another key is rejected already.
+func (p *publisher) logRejection(err error) {
 	if len(p.rejected) == 0 {
 		p.roster.cfg.Inform("conch jobs status cannot list this replica: %s", report.SingleLine(err.Error()))
-	}
-	for _, key := range keys {
-		p.rejected[key] = time.Now()
 	}
 }
 
