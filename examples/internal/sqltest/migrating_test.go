@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/testkit/poll"
+	"github.com/conch-lock/conch/testkit/programs"
 )
 
 // This file tests the recipes of docs/migrating.md against the real systems.
@@ -80,6 +81,7 @@ func TestLockStaysExclusiveDuringMigrationToConch(t *testing.T) {
 	rig := startFenceRig(t)
 	t.Run("etcd", func(t *testing.T) { testMixedHosts(t, startEtcd(t, rig.newBank(t)), etcdRollout(t)) })
 	t.Run("Redis", func(t *testing.T) {
+		programs.Require(t, "python3-redis")
 		port := freePort(t)
 		startInBackground(t, exec.Command(findProgram(t, "redis-server"), "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir()), nil)
 		b, cli := rig.newBank(t).with("REDIS_URL=redis://127.0.0.1:"+port), "redis-cli -p "+port
