@@ -35,7 +35,8 @@ test("a pause ends the retries", async (t) => {
   await assert.rejects(conch.once("node/paused", { everyMs, retry: true }, pause), /before the pause/);
   await conch.lock("node/paused", async () => assert((await conch.once("node/paused", { everyMs, retry: true }, () => {})).paused));
   cli("once", "resume", "node/paused");
-  assert.equal((await conch.once("node/paused", { everyMs, retry: true }, (_, run) => run.attempt)).value, 2);
+  const resumed = await conch.once("node/paused", { everyMs, retry: true }, () => assert.fail("the dropped retry has run"));
+  assert.deepEqual([resumed.ran, resumed.paused], [false, false]);
 });
 
 test("a job that is removed while it runs stays removed", async () => {
