@@ -64,6 +64,18 @@ def test_a_hung_endpoint_does_not_block_a_redirect(name, endpoint, hung, relay, 
         assert not free(name)
 
 
+@pytest.mark.slow
+@pytest.mark.deadline
+def test_a_slow_node_that_has_replaced_a_silent_one_gets_time_for_its_responses(name, relay):
+    """Otherwise a client switches between slow nodes, and never receives an acknowledgement."""
+    with contextlib.closing(Relay(round_trip=1.1)) as slow, conch.Client([relay.endpoint, slow.endpoint]) as client:
+        client.get(name)
+        relay.on_response = lambda _: DROP
+        client.get(name)
+        client.get(name)
+        assert relay.accepted == 1
+
+
 def test_a_redirect_keeps_the_order_of_the_listed_nodes(name, endpoint, relay, other):
     relay.reject("hello", "CELL_ELSEWHERE", endpoints=[endpoint, other.endpoint])
     with conch.Client([relay.endpoint, other.endpoint]) as client:

@@ -35,7 +35,7 @@ export class Link {
   probedAt = now();
   /** When a probe last succeeded. @type {number | undefined} */
   answeredAt;
-  /** How long the last probe took, without the handshakes. */
+  /** How long the last probe took, or 0 if that says nothing about the next. */
   latencyMs = 0;
   /** When the probe is repeated, after the node has rejected it. */
   probeAgainAt = Infinity;

@@ -59,7 +59,7 @@ class _Link:
         self.probe_sent = -math.inf
         self.probe_again_at = math.inf  # after the node has rejected the probe
         self.answered: Optional[float] = None  # when a probe last succeeded
-        self.latency = 0.0  # of that probe, unless it was the first
+        self.latency = 0.0  # of that probe, or 0 if that says nothing about the next
         self.transfer_until = -math.inf  # until then, a large message may delay the probe
 
         self.is_closed = False
