@@ -20,21 +20,22 @@ import (
 // replicaScene is a cluster with replicas for the job team/report, which is not due during the test.
 type replicaScene struct {
 	*recipe
-	client *sdk.Client
+	client   *sdk.Client
+	schedule string // the same for all replicas, also if they start in different minutes
 }
 
 func newReplicaScene(t *testing.T) *replicaScene {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
-	return &replicaScene{newRecipe(t, c), dialCluster(t, c)}
+	return &replicaScene{newRecipe(t, c), dialCluster(t, c), anHourAgo()}
 }
 
 // start starts a replica with its own crontab, which has the given variables and command.
 func (s *replicaScene) start(program, variables, command string) *cronReplica {
 	own := &recipe{T: s.T, dir: s.TempDir()}
 	own.writeExecutable("crontab", fmt.Sprintf("CONCH_ENDPOINTS=%s\nCONCH_ALLOW_RUN=true\n%s\n# conch: team/report\n%s %s\n",
-		strings.Join(s.cluster.Endpoints(), ","), variables, anHourAgo(), command))
+		strings.Join(s.cluster.Endpoints(), ","), variables, s.schedule, command))
 	return startCronOf(s.T, program, own.dir, "replica")
 }
 
