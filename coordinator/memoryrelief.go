@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +37,9 @@ type memoryRelief struct {
 	// Only the goroutine of run uses the following fields.
 	collections  uint64 // the number of garbage collections at the last step
 	countedBytes uint64 // the memory of the history and the connections at the last of these collections
-	loggedAt     time.Time
+	// written has the total of the cells' writtenBytes at each step within [memorybudget.ReliefTime], oldest first.
+	written  []uint64
+	loggedAt time.Time
 }
 
 func (s *Server) newMemoryRelief() *memoryRelief {
@@ -71,7 +74,9 @@ func (r *memoryRelief) step() {
 	cells := r.cells()
 	sizes := make([]uint64, len(cells), len(cells)+1)
 	held, dropping := uint64(r.port.Stats().Connections)*memorybudget.ConnectionBytes, uint64(0)
+	var written uint64
 	for i, cell := range cells {
+		written += cell.history.writtenBytes.Load()
 		total := cell.history.totalBytes.Load()
 		sizes[i] = min(total, cell.history.retainedBytes.Load())
 		held, dropping = held+total, dropping+total-sizes[i]
@@ -86,12 +91,12 @@ func (r *memoryRelief) step() {
 		r.gc.Collect() // Only a measurement ends a shortage, and a node that rejects writes rarely collects.
 	}
 	// 3. Shrink the consumers that exceed the ceiling.
-	u := current.Without(dropping)
-	if u.Pressure() < memorybudget.Tight {
+	u, growth := current.Without(dropping), r.recordGrowth(written)
+	if !u.NeedsRelief(growth) {
 		return
 	}
 	idleBytes := uint64(r.port.IdleConnections()) * memorybudget.ConnectionBytes
-	ceiling, ok := u.Ceiling(append(sizes, idleBytes))
+	ceiling, ok := u.Ceiling(append(sizes, idleBytes), growth)
 	if !ok {
 		return
 	}
@@ -103,6 +108,13 @@ func (r *memoryRelief) step() {
 	if idleBytes > ceiling {
 		r.evictIdleConns(int(ceiling/memorybudget.ConnectionBytes), u)
 	}
+}
+
+// recordGrowth adds a step's total to written, and returns its increase over [memorybudget.ReliefTime].
+func (r *memoryRelief) recordGrowth(total uint64) uint64 {
+	const steps = int(memorybudget.ReliefTime / tickInterval)
+	r.written = append(r.written[max(0, len(r.written)-steps):], total)
+	return total - slices.Min(r.written) // The total falls when a cell stops or installs a snapshot.
 }
 
 func (r *memoryRelief) evictIdleConns(keep int, u memorybudget.Usage) {
@@ -120,7 +132,8 @@ type historyMemory struct {
 	// The loop publishes the sizes. retainedBytes excludes what is about to be freed anyway: the history that is compacted, and
 	// the old rows that snapshots pin. Otherwise each compaction during a snapshot would cause the next.
 	totalBytes, retainedBytes atomic.Uint64
-	compacting                atomic.Bool // an early compaction is queued, or waits for its reply
+	writtenBytes              atomic.Uint64 // see [store.Store.HistoryWritten]
+	compacting                atomic.Bool   // an early compaction is queued, or waits for its reply
 
 	// Only the loop uses the following fields.
 	bytesPerStoredByte float64 // the ratio of the estimate to [store.Store.HistoryMemory]
@@ -135,6 +148,7 @@ func (h *historyMemory) publish(m *machine.Machine) {
 	released := max(0, int(s.Len(store.Locks)+s.Len(store.Elections))-m.Locks().Locked()-m.Elections().Led())
 	h.bytesPerStoredByte = 1 + float64(released)*memorybudget.ReleasedRecordBytes/float64(max(total, 1))
 	h.totalBytes.Store(uint64(float64(total)*h.bytesPerStoredByte) + uint64(s.PinnedBytes()))
+	h.writtenBytes.Store(uint64(s.HistoryWritten()))
 	h.retainedBytes.Store(uint64(float64(retained) * h.bytesPerStoredByte))
 }
 

@@ -52,3 +52,28 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 		}
 	})
 }
+
+// TestHistoryThatGrowsFastIsCompactedBeforeMemoryIsTight adds the same history twice: first over many steps, and then between two steps.
+func TestHistoryThatGrowsFastIsCompactedBeforeMemoryIsTight(t *testing.T) {
+	testnet.Run(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		node := c.nodes[c.waitForLeader()]
+		relief, collections := node.newMemoryRelief(), uint64(0)
+		relief.measure = func() (memorybudget.Usage, uint64) {
+			collections++
+			return memorybudget.Usage{Needed: 24 << 20, Limit: 40 << 20}, collections // 4 MiB below Tight
+		}
+		for range 6 {
+			growHistory(t, node, DefaultCell, 1)
+			for range memorybudget.ReliefTime / tickInterval {
+				relief.step()
+			}
+		}
+		growHistory(t, node, DefaultCell, 5) // gives a compaction time to be applied
+		if got := node.defaultCell.compacted.Load(); got != 0 {
+			t.Fatalf("after slow growth, the history is compacted to revision %d, want it whole", got)
+		}
+		relief.step()
+		eventually(t, "a compaction after fast growth", func() bool { return node.defaultCell.compacted.Load() != 0 })
+	})
+}

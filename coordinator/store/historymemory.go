@@ -11,6 +11,9 @@ func (h *history) HistoryMemory() (total, retained int64) {
 	return h.storedBytesFrom(0), h.storedBytesFrom(h.chunkIndex(h.firstRetainedRevision()))
 }
 
+// HistoryWritten returns the bytes that writes have added to [Store.HistoryMemory] since the store was created or restored.
+func (h *history) HistoryWritten() int64 { return h.writtenBytes }
+
 // PinnedBytes returns the estimated memory of the old rows that open snapshots keep. Dropped history stays among these rows until the
 // snapshots are closed.
 func (r *rows) PinnedBytes() (bytes int64) {

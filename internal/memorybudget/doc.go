@@ -11,6 +11,8 @@
 //	90 %   Critical   other cells share a reserve; large puts stay out of the log    peers
 //	100 %  Exhausted  all cells reject new data once the reserve is used up          peers
 //
+// Freeing history takes time, so a node whose history grows fast reacts to the use that it expects, but never below Moderate.
+//
 // Go cannot reserve memory, so the thresholds leave a margin, and do not guarantee that the process stays within the budget. A
 // measurement of the heap dates from the last garbage collection.
 package memorybudget

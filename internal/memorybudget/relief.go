@@ -24,18 +24,31 @@ const (
 	floorDivisor  = 16
 	minFloorBytes = 1 << 20
 
+	// ReliefTime is how long the history of a small node keeps growing before a compaction frees memory, because a running snapshot
+	// pins the dropped rows. On a large node, the amount of pinned rows makes the snapshot hurry.
+	ReliefTime = time.Second
+
 	// LargeChangeRetention is how long the history keeps a single change that exceeds the ceiling, such as a large delete. The floor
 	// cannot protect the watchers of such a change, and without a time limit the deleted values would never give way.
 	LargeChangeRetention = time.Minute
 )
 
+// NeedsRelief reports whether the node is [Tight], or will be within [ReliefTime]. growth is the bytes that writes have added to the
+// history during the last ReliefTime.
+func (u Usage) NeedsRelief(growth uint64) bool { return u.expecting(growth).Pressure() >= Tight }
+
+// expecting returns the usage after the same growth again. The growth is limited, so that nothing gives way below [Moderate].
+func (u Usage) expecting(growth uint64) Usage {
+	return u.With(min(growth, u.percent(uint64(Tight-Moderate))))
+}
+
 // Ceiling decides whether a node frees memory. sizes has the bytes of each consumer that can give way: the history of a cell, or
 // the idle connections. If ok is true, each consumer that is larger than the ceiling must shrink to it. The largest consumers thus give
 // way first, and small ones lose nothing.
 //
-// ok is false below [Tight], and if the node has a shortage that shrinking all consumers to the floor would not end.
-func (u Usage) Ceiling(sizes []uint64) (ceiling uint64, ok bool) {
-	if u.Pressure() < Tight {
+// ok is false unless [Usage.NeedsRelief], and if the node has a shortage that shrinking all consumers to the floor would not end.
+func (u Usage) Ceiling(sizes []uint64, growth uint64) (ceiling uint64, ok bool) {
+	if !u.NeedsRelief(growth) {
 		return 0, false
 	}
 	total := bytesAbove(sizes, 0)
@@ -47,7 +60,7 @@ func (u Usage) Ceiling(sizes []uint64) (ceiling uint64, ok bool) {
 	if u.Pressure() >= Short && u.Without(reclaimable).IsShort(true, 0) {
 		return 0, false
 	}
-	return max(ceilingToFree(sizes, u.Needed-u.percent(reliefTargetPercent)), floor), true
+	return max(ceilingToFree(sizes, u.expecting(growth).Needed-u.percent(reliefTargetPercent)), floor), true
 }
 
 // bytesAbove returns how many bytes are freed if all sizes are limited to ceiling.

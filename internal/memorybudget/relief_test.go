@@ -27,7 +27,25 @@ func TestLargestConsumersGiveWayIfThatHelps(t *testing.T) {
 		for _, size := range x.sizesMiB {
 			sizes = append(sizes, size*mib)
 		}
-		got, ok := Usage{x.neededMiB * mib, 1600 * mib}.Ceiling(sizes)
+		got, ok := Usage{x.neededMiB * mib, 1600 * mib}.Ceiling(sizes, 0)
+		if got != x.wantMiB*mib || ok != (x.wantMiB != 0) {
+			t.Errorf("%s: the ceiling is %d bytes with ok = %t, want %d MiB", x.name, got, ok, x.wantMiB)
+		}
+	}
+}
+
+func TestFastGrowthMakesHistoryGiveWayEarlier(t *testing.T) {
+	for _, x := range []struct {
+		name                                      string
+		neededMiB, growthMiB, historyMiB, wantMiB uint64
+	}{
+		{"the growth fits", 1000, 119, 700, 0},
+		{"the growth gets its space", 1000, 200, 700, 540},
+		{"no growth counts below half of the budget", 799, 5000, 700, 0},
+		{"at most a fifth of the budget is kept free", 800, 5000, 700, 620},
+		{"an expected shortage prevents no step", 1300, 300, 200, 100},
+	} {
+		got, ok := Usage{x.neededMiB * mib, 1600 * mib}.Ceiling([]uint64{x.historyMiB * mib}, x.growthMiB*mib)
 		if got != x.wantMiB*mib || ok != (x.wantMiB != 0) {
 			t.Errorf("%s: the ceiling is %d bytes with ok = %t, want %d MiB", x.name, got, ok, x.wantMiB)
 		}
@@ -39,7 +57,7 @@ func TestNoConsumerShrinksBelowOneMiB(t *testing.T) {
 	for i := range sizes {
 		sizes[i] = 3 * mib / 2
 	}
-	if got, _ := (Usage{80 * mib, 100 * mib}).Ceiling(sizes); got != mib {
+	if got, _ := (Usage{80 * mib, 100 * mib}).Ceiling(sizes, 0); got != mib {
 		t.Errorf("the ceiling of 20 small histories is %d bytes, want 1 MiB", got)
 	}
 }
