@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestSynctestWrapperFiresConcurrentTimers aborts the race detector if it runs in a bubble with several CPUs.
-func TestSynctestWrapperFiresConcurrentTimersAndRestoresGOMAXPROCS(t *testing.T) {
+// The tests in virtual time rely on the race detector accepting timers that fire on several CPUs.
+func TestConcurrentTimersAllFireInBubble(t *testing.T) {
 	const goroutines, timers = 100, 1000
 	var fired atomic.Int64
 	Test(t, func(*testing.T) {
