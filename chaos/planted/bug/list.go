@@ -125,6 +125,7 @@ const (
 	FailedCompareCounts
 	CompactedTooFar
 	HistoryHasGaps
+	HistoryGrowthIgnored
 
 	// The cell on a node.
 
@@ -333,11 +334,12 @@ var bugs = [...]struct{ name, breaks string }{
 	ProclamationLost: {"proclamation-lost", "a proclamation is acknowledged and forgotten"},
 	HandoverNotTold:  {"handover-not-told", "a leader is not told that another candidate leads in its place"},
 
-	CompareIgnored:      {"compare-ignored", "a transaction succeeds whatever it compares"},
-	TxnHalfDone:         {"txn-half-done", "a transaction executes only its first operation"},
-	FailedCompareCounts: {"failed-compare-counts", "a failed compare that writes nothing takes a revision"},
-	CompactedTooFar:     {"compacted-too-far", "compaction drops history that it was to keep"},
-	HistoryHasGaps:      {"history-has-gaps", "reading the history in pages skips a revision between two pages"},
+	CompareIgnored:       {"compare-ignored", "a transaction succeeds whatever it compares"},
+	TxnHalfDone:          {"txn-half-done", "a transaction executes only its first operation"},
+	FailedCompareCounts:  {"failed-compare-counts", "a failed compare that writes nothing takes a revision"},
+	CompactedTooFar:      {"compacted-too-far", "compaction drops history that it was to keep"},
+	HistoryHasGaps:       {"history-has-gaps", "reading the history in pages skips a revision between two pages"},
+	HistoryGrowthIgnored: {"history-growth-ignored", "a history that grows fast gives way too late to prevent a memory shortage"},
 
 	AnsweredBeforeCommit: {"answered-before-commit", "the leader answers a release when it has queued it"},
 	AliveBeforeCommit:    {"alive-before-commit", "a keep-alive is acknowledged before the entry that tells of it is committed"},
