@@ -47,7 +47,7 @@ var holderFaults = map[string]func(m *crontabMachine) (end func()){
 // unchanged line may lack that run only if its job reports a failure, and every line must run at the next due time.
 func TestNamedCrontabOutlivesItsHolder(t *testing.T) {
 	tier.Require(t, tier.Release, "it waits for three due times")
-	testenv.RequireIdle(t, "the standby must take over within the grace time")
+	testenv.RequireSpareCPU(t, "the standby must take over within the grace time")
 	bed := &testbed{env: append(os.Environ(), "TZ=UTC")}
 	var err error
 	bed.binary, err = cluster.Build(t.Context(), t.TempDir())

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io/fs"
 	"path"
 	"regexp"
@@ -10,18 +11,20 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// deadlineTest is a test that calls testenv.RequireIdle.
+// deadlineTest is a test that calls testenv.RequireIdle or testenv.RequireSpareCPU.
 type deadlineTest struct {
 	dir  string // the directory of its package, relative to the repository
 	name string
 	tier tier.Tier // the first tier that runs the test
 	body string
+
+	sharesMachine bool // the test calls RequireSpareCPU
 }
 
 // These patterns rely on the layout of gofmt.
 var (
 	testFunction = regexp.MustCompile(`(?ms)^func (Test\w+)\(t \*testing\.T\) \{\n(.*?)^\}`)
-	idleCall     = regexp.MustCompile(`(?m)^\ttestenv\.RequireIdle\(`)
+	idleCall     = regexp.MustCompile(`(?m)^\ttestenv\.Require(Idle|SpareCPU)\(`)
 	tierCall     = regexp.MustCompile(`(?m)^\ttier\.Require\(t, tier\.(\w+),`)
 )
 
@@ -37,7 +40,8 @@ func findDeadlineTests(repository fs.FS) (tests []deadlineTest, err error) {
 			if call := tierCall.FindStringSubmatch(test.body); call != nil {
 				test.tier, _ = tier.Parse(strings.ToLower(call[1])) // The compiler rejects an unknown tier.
 			}
-			if idleCall.MatchString(test.body) {
+			if call := idleCall.FindStringSubmatch(test.body); call != nil {
+				test.sharesMachine = call[1] == "SpareCPU"
 				tests = append(tests, test)
 			}
 		}
@@ -63,16 +67,43 @@ func walkTestFiles(repository fs.FS, visit func(name string) error) error {
 	})
 }
 
-// deadlineStep returns the step that runs the deadline tests of a tier, one at a time and beside nothing else. It runs as root, because
-// several of the tests cut networks, and because root's steps come last.
-func deadlineStep(t tier.Tier, tests []deadlineTest) step {
-	var packages, names []string
+// maxTestsPerSharedStep is small enough to spread the tests evenly over the running steps. Each step links its tests again.
+const maxTestsPerSharedStep = 5
+
+// deadlineSteps returns the steps that run the deadline tests of a tier. The tests that share the machine come first, in numbered steps
+// that run only beside each other. The last step runs the other tests one at a time.
+func deadlineSteps(t tier.Tier, tests []deadlineTest) (steps []step) {
+	var alone, sharing []deadlineTest
 	for _, test := range tests {
-		if test.tier <= t {
-			packages, names = append(packages, test.dir), append(names, test.name)
+		switch {
+		case test.tier > t:
+		case test.sharesMachine:
+			sharing = append(sharing, test)
+		default:
+			alone = append(alone, test)
 		}
 	}
-	s := goTest("deadlines", "", slices.Compact(packages), "-p=1", "-run=^"+strings.Join(names, "$|^")+"$")
-	s.exclusive, s.idle, s.needsRoot = true, true, true
+	for len(sharing) > 0 {
+		n := 1
+		for n < min(len(sharing), maxTestsPerSharedStep) && sharing[n].dir == sharing[0].dir {
+			n++
+		}
+		steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", len(steps)+1), sharing[:n]))
+		sharing = sharing[n:]
+	}
+	last := deadlineStep("deadlines", alone)
+	last.exclusive = true
+	return append(inPhase("deadlines", steps...), last)
+}
+
+// deadlineStep returns a step that runs tests one at a time. It runs as root, because several of the tests cut networks, and because
+// root's steps come last.
+func deadlineStep(name string, tests []deadlineTest) step {
+	var packages, names []string
+	for _, test := range tests {
+		packages, names = append(packages, test.dir), append(names, test.name)
+	}
+	s := goTest(name, "", slices.Compact(packages), "-p=1", "-run=^"+strings.Join(names, "$|^")+"$")
+	s.idle, s.needsRoot = true, true
 	return s
 }

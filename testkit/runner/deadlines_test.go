@@ -12,8 +12,11 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// requireIdle is written in two parts, so that this file does not seem to call the function.
-const requireIdle = "testenv." + "RequireIdle("
+// The calls are written in two parts, so that this file does not seem to make them.
+const (
+	requireIdle     = "testenv." + "RequireIdle("
+	requireSpareCPU = "testenv." + "RequireSpareCPU("
+)
 
 // The other steps skip a deadline test, so a call that the step deadlines cannot find would leave its test unrun.
 func TestEveryDeadlineTestIsFoundAndRunsAlone(t *testing.T) {
@@ -21,7 +24,7 @@ func TestEveryDeadlineTestIsFoundAndRunsAlone(t *testing.T) {
 	calls := 0
 	err := walkTestFiles(repository, func(name string) error {
 		source, err := fs.ReadFile(repository, name)
-		calls += strings.Count(string(source), requireIdle)
+		calls += strings.Count(string(source), requireIdle) + strings.Count(string(source), requireSpareCPU)
 		return err
 	})
 	if err != nil {
@@ -57,9 +60,41 @@ func TestDeadlineStepSelectsDeadlineTestsOfItsTier(t *testing.T) {
 		t.Fatal(err)
 	}
 	for in, want := range map[tier.Tier]string{tier.CI: "-run=^TestA$ a", tier.Release: "-run=^TestA$|^TestB$|^TestC$ a b"} {
-		s := deadlineStep(in, tests)
+		s := deadlineSteps(in, tests)[0]
 		if got := s.flags[1] + " " + strings.Join(s.packages, " "); got != want {
 			t.Errorf("in %s, the step deadlines runs %q, want %q", in.Command(), got, want)
+		}
+	}
+}
+
+func TestOnlyTestsThatNeedSpareCPURunSideBySide(t *testing.T) {
+	tests := []deadlineTest{{dir: "a", name: "TestA", sharesMachine: true}, {dir: "b", name: "TestAlone"}}
+	for i := range maxTestsPerSharedStep + 1 {
+		tests = append(tests, deadlineTest{dir: "b", name: fmt.Sprint("Test", i), sharesMachine: true})
+	}
+	steps, err := selectSteps(deadlineSteps(tier.Release, tests), []string{"deadlines"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, s := range steps {
+		got = append(got, fmt.Sprintln(s.name, s.flags[1], s.packages, s.exclusive))
+	}
+	want := []string{
+		"deadlines.1 -run=^TestA$ [a] false\n",
+		"deadlines.2 -run=^Test0$|^Test1$|^Test2$|^Test3$|^Test4$ [b] false\n",
+		"deadlines.3 -run=^Test5$ [b] false\n",
+		"deadlines -run=^TestAlone$ [b] true\n",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the steps are %q, want %q", got, want)
+	}
+}
+
+func TestOnlyDeadlineStepsArePlannedForTheirPhase(t *testing.T) {
+	for _, s := range stepsOfAllTiers() {
+		if !s.exclusive && s.idle != (s.phase == "deadlines") {
+			t.Errorf("the step %s has the phase %q, want the phase deadlines for exactly the tests of deadlines", s.name, s.phase)
 		}
 	}
 }

@@ -5,7 +5,7 @@
 //  2. It runs a few steps of one phase at a time, and continues after a failure. A step also fails if it leaves anything in its
 //     temporary directory, or skips a test that its tier must run (skips.go).
 //  3. With -user, it has run those steps as that user, and now runs as root the tests that were skipped for lack of root.
-//  4. It ends with the tests of deadlines, which run one at a time and beside nothing else (deadlines.go).
+//  4. It ends with the tests of deadlines, which run beside no other kind of step (deadlines.go).
 //  5. It prints a summary: the time of each step, the slowest tests, and for each failure a command that repeats it with the same
 //     flags and seed.
 //
@@ -83,8 +83,8 @@ func main() {
 	began := time.Now()
 	results := run(ctx, steps)
 	stop()
-	if err := writeSkips(root, results); err != nil {
-		fmt.Fprintln(os.Stderr, "runner: cannot list the skipped tests:", err)
+	if err := writeReports(root, results); err != nil {
+		fmt.Fprintln(os.Stderr, "runner: cannot write the lists of tests:", err)
 	}
 	if !printSummary(os.Stdout, title, results, time.Since(began)) {
 		os.Exit(1)

@@ -60,7 +60,7 @@ func planSteps(t tier.Tier, deadlineTests []deadlineTest) []step {
 	}
 	if t >= tier.CI {
 		demo := step{name: "demo", command: makeTargets("demo", "demo-cut"), exclusive: true} // Its workers have short TTLs.
-		steps = append(steps, demo, deadlineStep(t, deadlineTests))
+		steps = slices.Concat(steps, []step{demo}, deadlineSteps(t, deadlineTests))
 	}
 	for i := range steps {
 		steps[i].tier = t

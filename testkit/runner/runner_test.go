@@ -65,7 +65,7 @@ func runSteps(t *testing.T, root string, files map[string]string, steps ...step)
 	}
 	var during, after bytes.Buffer
 	results := newExecutor(root, &during).runAll(t.Context(), steps)
-	if err := writeSkips(root, results); err != nil {
+	if err := writeReports(root, results); err != nil {
 		t.Fatal(err)
 	}
 	passed = printSummary(&after, "make test", results, time.Second)

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -58,18 +56,13 @@ func (e *executor) forbiddenSkips(s step, skips []skippedTest) []skippedTest {
 	})
 }
 
-// writeSkips writes skipsFile.
-func writeSkips(repository string, results []result) error {
-	var lines []string
+// formatSkips returns a line for each skipped test, in sorted order.
+func formatSkips(results []result) (lines []string) {
 	for _, r := range results {
 		for _, s := range r.skips {
 			lines = append(lines, s.String()+"\n")
 		}
 	}
 	slices.Sort(lines)
-	file := filepath.Join(repository, skipsFile)
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(file, []byte(strings.Join(slices.Compact(lines), "")), 0o644)
+	return slices.Compact(lines)
 }

@@ -27,7 +27,7 @@ type step struct {
 
 	phase     string // the step runs only beside its neighbours in the plan that have the same phase
 	exclusive bool   // no other step runs at the same time
-	idle      bool   // the step runs the tests that call testenv.RequireIdle; it is exclusive
+	idle      bool   // the step runs tests of deadlines, beside no other kind of step
 	computes  bool   // the step keeps no time, and gets only the CPU time that other steps leave
 	prepares  bool   // later steps need its files, so a resumed run repeats it
 	needsRoot bool   // with -user, the step runs as root, after the steps that do not
@@ -56,7 +56,8 @@ func (s step) selectsPackage(dir string) bool {
 	return selected
 }
 
-// selectSteps returns the steps with the given names, or all steps if there are no names.
+// selectSteps returns the steps with the given names, or all steps if there are no names. A name also selects the
+// numbered steps that begin with it, such as deadlines.1.
 func selectSteps(steps []step, names []string) ([]step, error) {
 	if len(names) == 0 {
 		return steps, nil
@@ -70,5 +71,8 @@ func selectSteps(steps []step, names []string) ([]step, error) {
 			return nil, fmt.Errorf("this tier has no step %q: must be one of %s", name, strings.Join(known, ", "))
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return !slices.Contains(names, s.name) }), nil
+	return slices.DeleteFunc(slices.Clone(steps), func(s step) bool {
+		unnumbered, _, _ := strings.Cut(s.name, ".")
+		return !slices.Contains(names, s.name) && !slices.Contains(names, unnumbered)
+	}), nil
 }

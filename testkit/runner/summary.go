@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -44,22 +45,42 @@ func printSummary(out io.Writer, title string, results []result, elapsed time.Du
 	return len(failed) == 0
 }
 
-// slowestTests is how many tests the summary lists with their times.
-const slowestTests = 10
+const (
+	// slowestTests is how many tests the summary lists with their times.
+	slowestTests = 10
+	// timesFile lists all tests of the last run with their times. The path is relative to the repository.
+	timesFile = ".cache/test-times.txt"
+)
 
-func printSlowestTests(out io.Writer, results []result) {
+// formatTimes returns a line for each top-level test, slowest first.
+func formatTimes(results []result) (lines []string) {
 	var times []testTime
 	for _, r := range results {
 		times = append(times, r.times...)
 	}
-	if len(times) == 0 {
-		return
-	}
 	slices.SortStableFunc(times, func(a, b testTime) int { return cmp.Compare(b.elapsed, a.elapsed) })
-	fmt.Fprintln(out, "\nSlowest tests:")
-	for _, t := range times[:min(len(times), slowestTests)] {
-		fmt.Fprintf(out, "  %5.0f s  %s %s\n", t.elapsed.Seconds(), strings.TrimPrefix(t.pkg, modulePrefix), t.test)
+	for _, t := range times {
+		lines = append(lines, fmt.Sprintf("  %5.0f s  %s %s\n", t.elapsed.Seconds(), strings.TrimPrefix(t.pkg, modulePrefix), t.test))
 	}
+	return lines
+}
+
+func printSlowestTests(out io.Writer, results []result) {
+	if lines := formatTimes(results); len(lines) > 0 {
+		fmt.Fprint(out, "\nSlowest tests:\n", strings.Join(lines[:min(len(lines), slowestTests)], ""))
+	}
+}
+
+// writeReports writes skipsFile and timesFile.
+func writeReports(repository string, results []result) error {
+	write := func(name string, lines []string) error {
+		file := filepath.Join(repository, name)
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+			return err
+		}
+		return os.WriteFile(file, []byte(strings.Join(lines, "")), 0o644)
+	}
+	return errors.Join(write(skipsFile, formatSkips(results)), write(timesFile, formatTimes(results)))
 }
 
 func printFailure(out io.Writer, r result) {

@@ -30,6 +30,13 @@ func RequireIdle(t testing.TB, reason string) {
 	}
 }
 
+// RequireSpareCPU is like [RequireIdle], for a test that mostly waits. The runner runs a few such tests side by side, each in another
+// process, and beside nothing else.
+func RequireSpareCPU(t testing.TB, reason string) {
+	t.Helper()
+	RequireIdle(t, reason)
+}
+
 // deadlineVariables set the TTL and the timeout of the conch command.
 var deadlineVariables = []string{"CONCH_TTL", "CONCH_TIMEOUT"}
 

@@ -18,7 +18,7 @@ import (
 
 func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 	tier.Require(t, tier.Release, "starts a cluster with two cells")
-	testenv.RequireIdle(t, "the backup must find a good node within its timeout")
+	testenv.RequireSpareCPU(t, "the backup must find a good node within its timeout")
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
 	c := startFaultyCluster(t, badNodeRow{fault: emptied})
 	emptied.inject(t, c)
@@ -36,7 +36,7 @@ func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 
 func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
 	tier.Require(t, tier.Release, "starts a cluster with two cells")
-	testenv.RequireIdle(t, "the backup must find a good node within its timeout")
+	testenv.RequireSpareCPU(t, "the backup must find a good node within its timeout")
 	c := startFaultyCluster(t, badNodeRow{})
 	dir := t.TempDir()
 	admin, newer := filepath.Join(dir, "admin"), filepath.Join(dir, "newer")

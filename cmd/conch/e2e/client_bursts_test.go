@@ -30,7 +30,7 @@ func (p *driverProcess) sendBurst(t *testing.T, ttlMillis int) {
 // TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow leaves a burst of requests without responses.
 func TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow(t *testing.T) {
 	tier.Require(t, tier.Release, "starts over a thousand calls, and waits for keep-alives")
-	testenv.RequireIdle(t, "the holder has a short TTL")
+	testenv.RequireSpareCPU(t, "the holder has a short TTL")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p := r.connect(t, d)
 		p.mustCall(t, "held", driverCall{"do": "lock", "name": d.client, "ttlMs": 3000}, "granted")
@@ -58,7 +58,7 @@ func TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow(t *testing.T) {
 // leaves their AttachSession without a response. In a recreated cluster, the ID of a session may belong to another client.
 func TestPythonAndNodeClientsRenewBeforeAttachingUnlessClusterIsNew(t *testing.T) {
 	tier.Require(t, tier.Release, "takes over a thousand locks")
-	testenv.RequireIdle(t, "the locks have a real TTL")
+	testenv.RequireSpareCPU(t, "the locks have a real TTL")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p := r.connect(t, d)
 		p.sendBurst(t, 20_000)

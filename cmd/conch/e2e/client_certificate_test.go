@@ -22,7 +22,7 @@ import (
 // in the last third of its lifetime.
 func TestClientsAndNodeWarnOfExpiringClientCertificateAndCA(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
-	testenv.RequireIdle(t, "a certificate is valid for only 30 s")
+	testenv.RequireSpareCPU(t, "a certificate is valid for only 30 s")
 	programs.Require(t, "python3", "node")
 	const soon = 20 * time.Minute // Every certificate of a testCA is an hour old.
 	newCA := func(left time.Duration) *testCA {

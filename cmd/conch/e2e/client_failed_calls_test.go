@@ -23,7 +23,7 @@ import (
 // may stay held.
 func TestPythonAndNodeClientsCancelLockRequestOnLostResponse(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for calls to time out")
-	testenv.RequireIdle(t, "the clients have default timeouts and TTLs")
+	testenv.RequireSpareCPU(t, "the clients have default timeouts and TTLs")
 	c := startCluster(t)
 	operator := dialCluster(t, c)
 	programs := map[string][]string{
@@ -101,7 +101,7 @@ func failClaims(losesCancel bool, claimWithOpen *bool) relayFault {
 // Closing the session without a cancellation would leave the lock delay behind.
 func TestPythonAndNodeClientsLeaveNoLockWhenInterruptedBeforeResponse(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
-	testenv.RequireIdle(t, "the clients have default timeouts and TTLs")
+	testenv.RequireSpareCPU(t, "the clients have default timeouts and TTLs")
 	c := startCluster(t)
 	operator := dialCluster(t, c)
 	programs := map[string][]string{
@@ -138,7 +138,7 @@ await conch.lock("node", { lockDelayMs: 600_000, signal: stop.signal }).catch((e
 
 func TestClientsAcquireOnceIfConnectionBreaksBeforeGrantArrives(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
-	testenv.RequireIdle(t, "only a lock with the default TTL travels with its session")
+	testenv.RequireSpareCPU(t, "only a lock with the default TTL travels with its session")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
 		p, isBroken := r.connect(t, d), false
 		r.setFault(relayFault{response: func(s *relayedStream, _ *api.Request, response *api.Response) bool {

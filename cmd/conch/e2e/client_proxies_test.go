@@ -113,7 +113,7 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 // TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include a hung and a killed leader.
 func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
-	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
+	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
 	runBehindHTTPProxies(t, conformanceRun.checkDeadlines)
 }
 
@@ -135,7 +135,7 @@ func runBehindHTTPProxies(t *testing.T, check func(conformanceRun, *testing.T)) 
 func TestClientsNameRemedyIfHTTPProxyCannotCarryStream(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx, and waits for calls to time out")
 	programs.Require(t, "nginx")
-	testenv.RequireIdle(t, "the clients have the default timeout")
+	testenv.RequireSpareCPU(t, "the clients have the default timeout")
 	clients := filepath.Join(repository, "clients")
 	available := availableDrivers(t, pythonAndNodeDrivers(), clients)
 	address := newNginx("location / { proxy_pass http://conch; }").start(t, startCluster(t))

@@ -27,7 +27,7 @@ func loseRequests(operation string) relayFault {
 // open and close a session in calls of their own.
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
-	testenv.RequireIdle(t, "only a lock with the default TTL takes one request")
+	testenv.RequireSpareCPU(t, "only a lock with the default TTL takes one request")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p, name, release := r.connect(t, d), d.client, driverCall{"do": "release"}
 		step := func(claim string, q driverCall, response, want string, ignored ...string) {
@@ -93,7 +93,7 @@ func TestPythonAndNodeClientsSendFirstLockBehindHello(t *testing.T) {
 // queue of the semaphore changes.
 func TestIdleClientsSendOnlyKeepAlivesAndProbes(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for keep-alives")
-	testenv.RequireIdle(t, "the sessions have the default TTL")
+	testenv.RequireSpareCPU(t, "the sessions have the default TTL")
 	const count = 20
 	c := startCluster(t)
 	suite := &clientSuite{operator: dialCluster(t, c)}

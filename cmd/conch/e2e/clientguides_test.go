@@ -40,7 +40,7 @@ func secureSetup(t *testing.T) docexamples.Example {
 // first programs again.
 func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the first examples of the clients a second time")
-	testenv.RequireIdle(t, "the examples have the default TTL")
+	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for name, last := range map[string]string{"docs/go-client.md": "package main", "clients/README.md": "watchLeader"} {
 		page := markdownPage(t, name)
@@ -56,7 +56,7 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 // TestClientGuideExamplesRunWithURLOfREADME runs the guides on a cluster from conch init, with a URL that allows only one path.
 func TestClientGuideExamplesRunWithURLOfREADME(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the examples of the clients a second time")
-	testenv.RequireIdle(t, "the examples have the default TTL")
+	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	access := regexp.MustCompile(`conch access \S+`).FindString(exampleWith(t, "README.md", "conch access"))
 	setup := docexamples.Example{Language: "sh", Text: `conch init --dir node 127.0.0.2 &
 admin="env CONCH_CONFIG=$PWD/node/conch.toml"
@@ -80,7 +80,7 @@ const javaPlaceholder = "// The remaining examples go here."
 // token.
 func TestJavaGuideExamplesRun(t *testing.T) {
 	tier.Require(t, tier.Release, "compiles and runs a Java program")
-	testenv.RequireIdle(t, "the examples have the default TTL")
+	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	requireJava(t)
 	page := markdownPage(t, "clients/java/README.md")
 	first := page.Examples[exampleIndex(t, page, javaPlaceholder)]
@@ -108,7 +108,7 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 // compaction that an idle hour causes.
 func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 	tier.Require(t, tier.Release, "builds the examples of the Go guide")
-	testenv.RequireIdle(t, "the examples have the default TTL")
+	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for _, name := range []string{"docs/go-client.md", "clients/python/README.md"} {
 		page := markdownPage(t, name)
@@ -131,7 +131,7 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 // and the next invocation must work.
 func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
 	tier.Require(t, tier.Release, "starts a cluster")
-	testenv.RequireIdle(t, "the examples have the default TTL")
+	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	const freeze = `"kill -STOP $PPID; conch lock billing/orders/7 --try -- echo free; kill -CONT $PPID"`
 	page := markdownPage(t, "clients/README.md")
 	python, node := page.Examples[exampleIndex(t, page, "def handler")], page.Examples[exampleIndex(t, page, "function handler")]

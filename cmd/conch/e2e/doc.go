@@ -17,6 +17,7 @@
 // Most tests mostly wait, so TestMain raises the default of -parallel.
 //
 // A test of a deadline calls testenv.RequireIdle. It runs alone, its commands have their default settings, and it checks real bounds.
+// If it mostly waits, it calls testenv.RequireSpareCPU instead, and runs beside a few tests of its kind.
 //
 // # Environment variables
 //

@@ -123,7 +123,7 @@ func roundDurations(all []time.Duration) []time.Duration {
 // and say what still works without one.
 func TestCommandsReportLostQuorumWithinTimeout(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for timeouts")
-	testenv.RequireIdle(t, "the last node must respond within a timeout of 3 s")
+	testenv.RequireSpareCPU(t, "the last node must respond within a timeout of 3 s")
 	c := startThreeNodes(t)
 	must(t, c.Nodes()[0].Kill())
 	must(t, c.Nodes()[1].Kill())

@@ -54,7 +54,7 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 
 func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for a session to expire")
-	testenv.RequireIdle(t, "the job must start within a TTL of 2 s")
+	testenv.RequireSpareCPU(t, "the job must start within a TTL of 2 s")
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
 	s.write("crontab", "# conch: job --grace 2h --ttl 2s\n"+due+"echo run >runs; sleep 100\n")

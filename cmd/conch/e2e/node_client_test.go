@@ -47,14 +47,14 @@ func TestNodeClientPassesItsUnitTests(t *testing.T) {
 // TestNodeClientMeetsItsDeadlines runs the tests of the Node client that need no cluster, but depend on a real TTL or timeout.
 func TestNodeClientMeetsItsDeadlines(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for timeouts")
-	testenv.RequireIdle(t, "the tests have short TTLs and timeouts")
+	testenv.RequireSpareCPU(t, "the tests have short TTLs and timeouts")
 	runNodeTests(t, "deadlines/*.test.mjs", nil)
 }
 
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
 func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
 	tier.Require(t, tier.Release, "runs the clients in other languages")
-	testenv.RequireIdle(t, "the clients have the default TTL")
+	testenv.RequireSpareCPU(t, "the clients have the default TTL")
 	programs.Require(t, "node")
 	runNodeTests(t, "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }

@@ -43,7 +43,7 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 // must never run at once.
 func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for several periods")
-	testenv.RequireIdle(t, "a killed run must end within a TTL of 2 s")
+	testenv.RequireSpareCPU(t, "a killed run must end within a TTL of 2 s")
 	programs.Require(t, "flock")
 	workload := onceWorkload{periods: 2, calls: 60}
 	if tier.Includes(tier.Full) {

@@ -50,7 +50,7 @@ func TestPythonClientPassesPytestSuite(t *testing.T) {
 // TestPythonClientMeetsItsDeadlines runs the tests of the Python client that depend on a real TTL or timeout.
 func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for outages")
-	testenv.RequireIdle(t, "the tests have short TTLs and timeouts")
+	testenv.RequireSpareCPU(t, "the tests have short TTLs and timeouts")
 	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 

@@ -112,7 +112,7 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 
 func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 	tier.Require(t, tier.Release, "sends a large value over a slow link")
-	testenv.RequireIdle(t, "the holder must keep a lock with a TTL of 5 s")
+	testenv.RequireSpareCPU(t, "the holder must keep a lock with a TTL of 5 s")
 	s := prepareSites(t, 3, wan.Link{Latency: 10 * time.Millisecond, BitsPerSecond: 5e6})
 	s.startNodes(s.Nodes()...)
 	s.retryUntilAccepted("status --check")

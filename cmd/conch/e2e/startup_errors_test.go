@@ -146,7 +146,7 @@ func TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup(t *testing.T) {
 // and why each failed.
 func TestClientReportsUnreachableEndpoints(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for timeouts")
-	testenv.RequireIdle(t, "commands must end soon after their --timeout")
+	testenv.RequireSpareCPU(t, "commands must end soon after their --timeout")
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections and never responds.
 	if err != nil {
 		t.Fatal(err)
