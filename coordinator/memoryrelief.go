@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -37,9 +36,7 @@ type memoryRelief struct {
 	// Only the goroutine of run uses the following fields.
 	collections  uint64 // the number of garbage collections at the last step
 	countedBytes uint64 // the memory of the history and the connections at the last of these collections
-	// written has the total of the cells' writtenBytes at each step within [memorybudget.ReliefTime], oldest first.
-	written  []uint64
-	loggedAt time.Time
+	loggedAt     time.Time
 }
 
 func (s *Server) newMemoryRelief() *memoryRelief {
@@ -74,9 +71,9 @@ func (r *memoryRelief) step() {
 	cells := r.cells()
 	sizes := make([]uint64, len(cells), len(cells)+1)
 	held, dropping := uint64(r.port.Stats().Connections)*memorybudget.ConnectionBytes, uint64(0)
-	var written uint64
+	var growth uint64
 	for i, cell := range cells {
-		written += cell.history.writtenBytes.Load()
+		growth += cell.history.recentBytes.Load()
 		total := cell.history.totalBytes.Load()
 		sizes[i] = min(total, cell.history.retainedBytes.Load())
 		held, dropping = held+total, dropping+total-sizes[i]
@@ -91,7 +88,7 @@ func (r *memoryRelief) step() {
 		r.gc.Collect() // Only a measurement ends a shortage, and a node that rejects writes rarely collects.
 	}
 	// 3. Shrink the consumers that exceed the ceiling.
-	u, growth := current.Without(dropping), r.recordGrowth(written)
+	u := current.Without(dropping)
 	if !u.NeedsRelief(growth) {
 		return
 	}
@@ -110,13 +107,6 @@ func (r *memoryRelief) step() {
 	}
 }
 
-// recordGrowth adds a step's total to written, and returns its increase over [memorybudget.ReliefTime].
-func (r *memoryRelief) recordGrowth(total uint64) uint64 {
-	const steps = int(memorybudget.ReliefTime / tickInterval)
-	r.written = append(r.written[max(0, len(r.written)-steps):], total)
-	return total - slices.Min(r.written) // The total falls when a cell stops or installs a snapshot.
-}
-
 func (r *memoryRelief) evictIdleConns(keep int, u memorybudget.Usage) {
 	evicted := r.port.EvictIdle(keep)
 	r.evictions.Add(uint64(evicted))
@@ -132,8 +122,10 @@ type historyMemory struct {
 	// The loop publishes the sizes. retainedBytes excludes what is about to be freed anyway: the history that is compacted, and
 	// the old rows that snapshots pin. Otherwise each compaction during a snapshot would cause the next.
 	totalBytes, retainedBytes atomic.Uint64
-	writtenBytes              atomic.Uint64 // see [store.Store.HistoryWritten]
-	compacting                atomic.Bool   // an early compaction is queued, or waits for its reply
+	// recentBytes is the growth during the [memorybudget.ReliefTime] before the last entry. The entries' own times count, so that
+	// replaying the log or catching up does not look like a burst.
+	recentBytes atomic.Uint64
+	compacting  atomic.Bool // an early compaction is queued, or waits for its reply
 
 	// Only the loop uses the following fields.
 	bytesPerStoredByte float64 // the ratio of the estimate to [store.Store.HistoryMemory]
@@ -148,7 +140,7 @@ func (h *historyMemory) publish(m *machine.Machine) {
 	released := max(0, int(s.Len(store.Locks)+s.Len(store.Elections))-m.Locks().Locked()-m.Elections().Led())
 	h.bytesPerStoredByte = 1 + float64(released)*memorybudget.ReleasedRecordBytes/float64(max(total, 1))
 	h.totalBytes.Store(uint64(float64(total)*h.bytesPerStoredByte) + uint64(s.PinnedBytes()))
-	h.writtenBytes.Store(uint64(s.HistoryWritten()))
+	h.recentBytes.Store(uint64(s.HistoryMemorySince(m.Wall() - memorybudget.ReliefTime.Milliseconds())))
 	h.retainedBytes.Store(uint64(float64(retained) * h.bytesPerStoredByte))
 }
 

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/memorybudget"
@@ -53,27 +54,36 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 	})
 }
 
-// TestHistoryThatGrowsFastIsCompactedBeforeMemoryIsTight adds the same history twice: first over many steps, and then between two steps.
-func TestHistoryThatGrowsFastIsCompactedBeforeMemoryIsTight(t *testing.T) {
+// TestOnlyFastWritesMakeHistoryGiveWayEarly writes as much history slowly as in a burst. A restart replays the slow writes quickly.
+func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 	testnet.Run(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		node := c.nodes[c.waitForLeader()]
-		relief, collections := node.newMemoryRelief(), uint64(0)
-		relief.measure = func() (memorybudget.Usage, uint64) {
-			collections++
-			return memorybudget.Usage{Needed: 24 << 20, Limit: 40 << 20}, collections // 4 MiB below Tight
+		takeStep := func() {
+			relief := node.newMemoryRelief()
+			relief.measure = func() (memorybudget.Usage, uint64) {
+				return memorybudget.Usage{Needed: 24 << 20, Limit: 40 << 20}, 1 // 4 MiB below Tight
+			}
+			relief.step()
 		}
 		for range 6 {
+			time.Sleep(memorybudget.ReliefTime)
 			growHistory(t, node, DefaultCell, 1)
-			for range memorybudget.ReliefTime / tickInterval {
-				relief.step()
-			}
+			takeStep()
 		}
-		growHistory(t, node, DefaultCell, 5) // gives a compaction time to be applied
+		c.killNode(0)
+		node = c.startNode(0, nil)
+		waitReady(t, node)
+		growHistory(t, node, DefaultCell, 1)
+		takeStep()
+		growHistory(t, node, DefaultCell, 1) // gives a compaction time to be applied
 		if got := node.defaultCell.compacted.Load(); got != 0 {
-			t.Fatalf("after slow growth, the history is compacted to revision %d, want it whole", got)
+			t.Fatalf("after slow writes and a restart, the history is compacted to revision %d, want it whole", got)
 		}
-		relief.step()
-		eventually(t, "a compaction after fast growth", func() bool { return node.defaultCell.compacted.Load() != 0 })
+		eventually(t, "a compaction during a burst", func() bool {
+			growHistory(t, node, DefaultCell, 6)
+			takeStep()
+			return node.defaultCell.compacted.Load() != 0
+		})
 	})
 }

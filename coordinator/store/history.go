@@ -26,7 +26,6 @@ type history struct {
 	truncatedMillis   *int64      // wall-clock time of the oldest revision if some of its events were dropped; otherwise nil
 	closedBytes       int64       // total size of the closed chunks
 	storedEnd         int64       // the storedOffset of the next closed chunk
-	writtenBytes      int64       // the stored size of all chunks that writes have closed; restored chunks do not count
 	openFirstRevision uint64      // first revision of the open chunk, even while the chunk is empty
 	openParts         chunkParts  // the finished parts of the open chunk; empty except within a large revision
 	openChunk         []byte      // the encoded events of the chunk being filled, after openParts
@@ -139,9 +138,7 @@ func (h *history) openText() string {
 func (h *history) closeChunk() {
 	h.rows.resize(-h.openBytes())
 	head := h.rows.putChunk(chunkKey(h.openFirstRevision), h.openParts, h.openChunk)
-	offset := h.storedEnd
 	h.addClosedChunk(chunkInfo{firstRevision: h.openFirstRevision, millis: h.openLastMillis, bytes: int64(h.openBytes())}, head)
-	h.writtenBytes += h.storedEnd - offset
 	h.resetOpenChunk(h.revision + 1)
 	if cap(h.openChunk) > 4*chunkBytes {
 		h.openChunk = nil // release the buffer after an unusually large revision

@@ -11,8 +11,12 @@ func (h *history) HistoryMemory() (total, retained int64) {
 	return h.storedBytesFrom(0), h.storedBytesFrom(h.chunkIndex(h.firstRetainedRevision()))
 }
 
-// HistoryWritten returns the bytes that writes have added to [Store.HistoryMemory] since the store was created or restored.
-func (h *history) HistoryWritten() int64 { return h.writtenBytes }
+// HistoryMemorySince returns the part of [Store.HistoryMemory] that was written after a wall-clock time.
+func (h *history) HistoryMemorySince(millis int64) int64 {
+	return h.storedBytesFrom(sort.Search(len(h.closedChunks), func(i int) bool {
+		return h.closedChunks[i].millis+h.rows.options.clockCorrection(h.revisionAfterChunk(i)-1) > millis
+	}))
+}
 
 // PinnedBytes returns the estimated memory of the old rows that open snapshots keep. Dropped history stays among these rows until the
 // snapshots are closed.

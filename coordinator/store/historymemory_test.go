@@ -73,3 +73,19 @@ func TestDroppedHistoryIsPinnedUntilSnapshotIsClosed(t *testing.T) {
 		t.Errorf("%d bytes are pinned after the snapshot is closed, want 0", got)
 	}
 }
+
+func TestHistoryMemorySinceFollowsClockCorrections(t *testing.T) {
+	const writtenMillis = 1
+	var correctionMillis int64
+	s := New(Options{Moved: func(uint64) int64 { return correctionMillis }})
+	defer s.Close()
+	putRevisions(s, 10_000, func(i int) (string, []byte) { return fmt.Sprint("k", i), make([]byte, 100) })
+	total, _ := s.HistoryMemory()
+	for _, correctionMillis = range []int64{0, -5000, 5000} {
+		written := writtenMillis + correctionMillis
+		if before, after := s.HistoryMemorySince(written-1), s.HistoryMemorySince(written); before != total || after != 0 {
+			t.Errorf("with a correction of %d ms, %d bytes follow the time before the writes, and %d their own time, want %d and 0",
+				correctionMillis, before, after, total)
+		}
+	}
+}

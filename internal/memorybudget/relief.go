@@ -34,7 +34,7 @@ const (
 )
 
 // NeedsRelief reports whether the node is [Tight], or will be within [ReliefTime]. growth is the bytes that writes have added to the
-// history during the last ReliefTime.
+// history during the most recent ReliefTime.
 func (u Usage) NeedsRelief(growth uint64) bool { return u.expecting(growth).Pressure() >= Tight }
 
 // expecting returns the usage after the same growth again. The growth is limited, so that nothing gives way below [Moderate].
