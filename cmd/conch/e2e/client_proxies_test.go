@@ -113,7 +113,7 @@ func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
 // TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include a hung and a killed leader.
 func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
 	tier.Require(t, tier.Release, "needs nginx and HAProxy, and runs the client cases again")
-	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	runBehindHTTPProxies(t, conformanceRun.checkDeadlines)
 }
 

@@ -27,7 +27,7 @@ func TestClientsPassConformanceCasesWithoutTLS(t *testing.T) {
 // TestClientsMeetConformanceDeadlines runs clients/deadlines.txt with TLS and authentication.
 func TestClientsMeetConformanceDeadlines(t *testing.T) {
 	tier.Require(t, tier.Release, "starts six clusters, and waits for timeouts")
-	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	conformanceRun{secure: true}.checkDeadlines(t)
 }
 
@@ -35,7 +35,7 @@ func TestClientsMeetConformanceDeadlines(t *testing.T) {
 // release's feature level, because the cases expect its rules.
 func TestReleasedClientsWorkWithCurrentNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "runs all client cases again")
-	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	run := conformanceRun{clients: filepath.Join(released.Newest().NeedSource(t), "clients"), maxLevel: released.Newest().Level}
 	if includesJava(t, tier.Quick) {
 		run.clients = released.Newest().NeedJavaBuild(t, "client")
@@ -54,6 +54,6 @@ func TestCurrentClientsPassConformanceCasesWithReleasedNodes(t *testing.T) {
 // TestCurrentClientsMeetConformanceDeadlinesWithReleasedNodes runs today's cases of deadlines with the nodes of the newest release.
 func TestCurrentClientsMeetConformanceDeadlinesWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Release, "starts six clusters, and waits for timeouts")
-	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	conformanceRun{server: released.Newest().NeedProgram(t), maxLevel: released.Newest().Level}.checkDeadlines(t)
 }

@@ -15,7 +15,7 @@ import (
 // everything.
 func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 	tier.Require(t, tier.Release, "installs gevent from PyPI, and runs all client cases again")
-	testenv.RequireSpareCPU(t, "the cases have short TTLs and time limits")
+	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
