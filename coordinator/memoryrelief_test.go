@@ -12,11 +12,16 @@ import (
 // growHistory rewrites a key of a cell, which adds 256 KiB to the history each time.
 func growHistory(t *testing.T, s *Server, cell string, mib int) {
 	t.Helper()
-	put := &api.PutOp{Key: []byte("k"), Value: make([]byte, 128<<10)}
 	for range 4 * mib {
-		if _, e := callInCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
-			t.Fatalf("a put in the cell %s failed: %v", cell, e)
-		}
+		putZeros(t, s, cell, "k", 128<<10)
+	}
+}
+
+func putZeros(t *testing.T, s *Server, cell, key string, size int) {
+	t.Helper()
+	put := &api.PutOp{Key: []byte(key), Value: make([]byte, size)}
+	if _, e := callInCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
+		t.Fatalf("a put in the cell %s failed: %v", cell, e)
 	}
 }
 
@@ -29,6 +34,10 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 		createCells(t, leader, "small")
 		growHistory(t, follower, "small", 2)
 		growHistory(t, follower, DefaultCell, 6)
+		time.Sleep(2 * memorybudget.ReliefTime) // After the next entry of each cell, the growth is over.
+		for _, cell := range []string{"small", DefaultCell} {
+			putZeros(t, follower, cell, "other", 1)
+		}
 		relief, history := follower.newMemoryRelief(), &follower.defaultCell.history
 		measured := memorybudget.Usage{Needed: 29 << 20, Limit: 40 << 20} // 3 MiB above the target
 		relief.measure = func() (memorybudget.Usage, uint64) { return measured, 1 }
@@ -56,7 +65,7 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 
 // TestOnlyFastWritesMakeHistoryGiveWayEarly writes as much history slowly as in a burst. A restart replays the slow writes quickly.
 func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
-	testnet.Run(t, func(t *testing.T) {
+	testnet.RunVirtual(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		node := c.nodes[c.waitForLeader()]
 		takeStep := func() {
