@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -67,29 +68,28 @@ func walkTestFiles(repository fs.FS, visit func(name string) error) error {
 	})
 }
 
-// maxTestsPerSharedStep is small enough to spread the tests evenly over the running steps. Each step links its tests again.
-const maxTestsPerSharedStep = 5
+// maxStepsPerPackage is large enough to spread the tests evenly over the running steps. Each step links its tests again.
+const maxStepsPerPackage = 2 * parallelSteps
 
 // deadlineSteps returns the steps that run the deadline tests of a tier. The tests that share the machine come first, in numbered steps
 // that run only beside each other. The last step runs the other tests one at a time.
 func deadlineSteps(t tier.Tier, tests []deadlineTest) (steps []step) {
-	var alone, sharing []deadlineTest
+	var alone []deadlineTest
+	sharing := map[string][]deadlineTest{} // by package
 	for _, test := range tests {
 		switch {
 		case test.tier > t:
 		case test.sharesMachine:
-			sharing = append(sharing, test)
+			sharing[test.dir] = append(sharing[test.dir], test)
 		default:
 			alone = append(alone, test)
 		}
 	}
-	for len(sharing) > 0 {
-		n := 1
-		for n < min(len(sharing), maxTestsPerSharedStep) && sharing[n].dir == sharing[0].dir {
-			n++
+	for _, dir := range slices.Sorted(maps.Keys(sharing)) {
+		size := (len(sharing[dir]) + maxStepsPerPackage - 1) / maxStepsPerPackage
+		for group := range slices.Chunk(sharing[dir], size) {
+			steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", len(steps)+1), group))
 		}
-		steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", len(steps)+1), sharing[:n]))
-		sharing = sharing[n:]
 	}
 	last := deadlineStep("deadlines", alone)
 	last.exclusive = true

@@ -69,7 +69,7 @@ func TestDeadlineStepSelectsDeadlineTestsOfItsTier(t *testing.T) {
 
 func TestOnlyTestsThatNeedSpareCPURunSideBySide(t *testing.T) {
 	tests := []deadlineTest{{dir: "a", name: "TestA", sharesMachine: true}, {dir: "b", name: "TestAlone"}}
-	for i := range maxTestsPerSharedStep + 1 {
+	for i := range maxStepsPerPackage + 1 {
 		tests = append(tests, deadlineTest{dir: "b", name: fmt.Sprint("Test", i), sharesMachine: true})
 	}
 	steps, err := selectSteps(deadlineSteps(tier.Release, tests), []string{"deadlines"})
@@ -82,8 +82,10 @@ func TestOnlyTestsThatNeedSpareCPURunSideBySide(t *testing.T) {
 	}
 	want := []string{
 		"deadlines.1 -run=^TestA$ [a] false\n",
-		"deadlines.2 -run=^Test0$|^Test1$|^Test2$|^Test3$|^Test4$ [b] false\n",
-		"deadlines.3 -run=^Test5$ [b] false\n",
+		"deadlines.2 -run=^Test0$|^Test1$ [b] false\n",
+		"deadlines.3 -run=^Test2$|^Test3$ [b] false\n",
+		"deadlines.4 -run=^Test4$|^Test5$ [b] false\n",
+		"deadlines.5 -run=^Test6$ [b] false\n",
 		"deadlines -run=^TestAlone$ [b] true\n",
 	}
 	if !slices.Equal(got, want) {

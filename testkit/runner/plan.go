@@ -20,20 +20,26 @@ var (
 	simulations = []string{"chaos/sim", "chaos/placementsim", "chaos/bootstrap"}
 )
 
-// withoutRace lists the packages of the root module that the release check tests without the race detector.
-var withoutRace = append([]string{
-	// These packages start no goroutines.
+// withoutGoroutines lists the packages that start no goroutines.
+var withoutGoroutines = []string{
 	"internal/bounds", "internal/record", "sessions", "locks", "elections", "coordinator/rbac", "sdk/once", "internal/cron",
 	"internal/accesstoken", "internal/jobrecord", "internal/ordered",
 	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
 	"coordinator/watch", "coordinator/placement", "raftnode/snapshot", "frontend/etcd/watching",
 	"frontend/redis/resp", "frontend/zookeeper/znode",
 	"cmd/conch/certificates", "cmd/conch/config", "cmd/conch/report",
+}
+
+// onlyComputing lists the packages whose tests neither wait nor need the jars.
+var onlyComputing = slices.Concat(withoutGoroutines, simulations, []string{"chaos/released/witness"})
+
+// withoutRace lists the packages of the root module that the release check tests without the race detector.
+var withoutRace = slices.Concat(withoutGoroutines, []string{
 	// These packages test the repository, or processes that they start.
 	"chaos/...", "testkit/archtest", "testkit/lint", "testkit/testcache", "testkit/tier",
 	// The tests of this package that have goroutines are in the step race-wal.
 	"raftnode/wal",
-}, slowWithRace...)
+}, slowWithRace)
 
 // slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier uses
 // the detector on these packages.
@@ -125,6 +131,8 @@ func sampleSteps() []step {
 
 // javaAndAnalysisSteps returns the step that builds and tests all jars, and the steps that use the CPUs while its tests wait for timers.
 func javaAndAnalysisSteps() []step {
+	computingTests := goTest("unit-computing", "", onlyComputing)
+	computingTests.computes = true
 	return inPhase("java",
 		step{name: "java", command: makeTargets("java-all"), prepares: true},
 		compute("lint-go", "vet", "staticcheck"),
@@ -132,6 +140,7 @@ func javaAndAnalysisSteps() []step {
 		compute("tidy", "check-tidy"),
 		compute("platforms", "vet-platforms"),
 		step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), computes: true},
+		computingTests,
 	)
 }
 
@@ -140,7 +149,7 @@ func releaseSteps() []step {
 	steps := []step{
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
-		goTest("unit", "", withoutRace),
+		goTest("unit", "", slices.Concat(withoutRace, excludePatterns(onlyComputing))),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 		goTest("redis-scripts", "", []string{"frontend/redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
