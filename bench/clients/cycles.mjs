@@ -15,7 +15,9 @@ function connect() {
   }
   const [leader] = endpoints.split(",");
   const ca = process.env.CONCH_CACERT;
-  const options = ca ? { hosts: `https://${leader}`, credentials: { rootCertificate: readFileSync(ca) } } : { hosts: leader };
+  // gRPC sends the host as the TLS server name, and Node rejects an IP address there.
+  const secureHost = `https://${leader.replace("127.0.0.1", "localhost")}`;
+  const options = ca ? { hosts: secureHost, credentials: { rootCertificate: readFileSync(ca) } } : { hosts: leader };
   const etcd = new library.Etcd3(options);
   return (name) => etcd.lock(name).do(() => {});
 }

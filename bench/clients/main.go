@@ -28,7 +28,7 @@ import (
 const (
 	aetcdPackage = "aetcd==1.0.0"
 	etcd3Package = "etcd3@1.1.2"
-	redisPackage = "redis==5.2.1"
+	redisPackage = "redis==8.2.1"
 )
 
 // benchmark has the settings and the programs of one run.
@@ -89,6 +89,7 @@ func (b *benchmark) run(ctx context.Context, data string) (err error) {
 
 // prepare builds Conch, and creates the certificates. For the table of cycles, it also installs the other systems.
 func (b *benchmark) prepare(ctx context.Context) (err error) {
+	const hosts = "127.0.0.1,localhost"
 	b.source, err = filepath.Abs("..")
 	if err == nil && b.against != "" {
 		b.against, err = filepath.Abs(b.against)
@@ -104,7 +105,7 @@ func (b *benchmark) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	commands := [][]string{
-		{b.conchBinary, "certs", "create", "--dir", b.dir, "--node=n1=127.0.0.1", "--node=n2=127.0.0.1", "--node=n3=127.0.0.1"},
+		{b.conchBinary, "certs", "create", "--dir", b.dir, "--node=n1=" + hosts, "--node=n2=" + hosts, "--node=n3=" + hosts},
 	}
 	if slices.Contains(b.tables, "cycles") {
 		var etcdSystem etcd.System
