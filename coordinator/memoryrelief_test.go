@@ -89,10 +89,8 @@ func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 		if got := node.defaultCell.compacted.Load(); got != 0 {
 			t.Fatalf("after slow writes and a restart, the history is compacted to revision %d, want it whole", got)
 		}
-		eventually(t, "a compaction during a burst", func() bool {
-			growHistory(t, node, DefaultCell, 6)
-			takeStep()
-			return node.defaultCell.compacted.Load() != 0
-		})
+		growHistory(t, node, DefaultCell, 6)
+		takeStep()
+		eventually(t, "a compaction after a burst", func() bool { return node.defaultCell.compacted.Load() != 0 })
 	})
 }
