@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +27,7 @@ func TestStateMachineMatchesReleasedVersionsOnRandomLogs(t *testing.T) {
 		if !tier.Includes(tier.Release) { // CI compiles only one release.
 			releases = []released.Release{released.Newest()}
 		}
-		if said, err := runRebuilt(t, released.NeedMachines(t, releases)); err != nil {
+		if said, err := runRebuilt(t, released.NeedMachines(t, releases), "level"); err != nil {
 			t.Fatalf("the test failed in the build with the released state machines: %v\n%s", err, said)
 		}
 		return
@@ -80,14 +81,16 @@ func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 		{"c842b2f0", "coordinator/machine/lost.go", "t.SkipDeadlines(at, []*locks.LostGrant{lost})", "t.ConfirmStop(at, lost)"},
 	} {
 		t.Run(x.release+"/"+path.Base(x.file), func(t *testing.T) {
-			source := released.NeedMachines(t, released.All)
+			release := released.All[slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == x.release })]
+			source := released.NeedMachines(t, []released.Release{release})
 			file := "chaos/released/code/" + x.release + "/" + x.file
 			text := source.Added[file]
 			source.Added[file] = strings.Replace(text, x.was, x.is, 1)
 			if source.Added[file] == text {
 				t.Fatalf("the text to replace, %q, is not in %s", x.was, file)
 			}
-			if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
+			level := fmt.Sprintf("^level%d$", max(release.Level, released.Levels()[1]))
+			if said, err := runRebuilt(t, source, level); err == nil || !strings.Contains(said, x.release+": ") {
 				t.Errorf("with %q in %s the comparison returned %v, want a difference from release %s:\n%s",
 					x.is, file, err, x.release, said)
 			}
@@ -96,7 +99,8 @@ func TestComparisonDetectsMutationInReleasedStateMachine(t *testing.T) {
 }
 
 // runRebuilt runs TestStateMachineMatchesReleasedVersionsOnRandomLogs in a build that has the released state machines.
-func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
+// levels is a pattern for the names of its subtests.
+func runRebuilt(t *testing.T, source overlay.Source, levels string) (said string, err error) {
 	root, err := overlay.Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +110,7 @@ func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 		t.Fatal(err)
 	}
 	// go vet would look for the added packages on the disk. The default timeout of 10 minutes is too short for a busy machine.
-	const run = "-run=^TestStateMachineMatchesReleasedVersionsOnRandomLogs$"
+	run := "-run=^TestStateMachineMatchesReleasedVersionsOnRandomLogs$/" + levels
 	args := append([]string{"test", "-count=1", "-vet=off", "-timeout=50m", run}, flags...)
 	cmd := exec.CommandContext(t.Context(), "go", append(args, "./chaos/released/witness")...)
 	cmd.Dir = root
