@@ -17,6 +17,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
@@ -219,8 +220,8 @@ func TestCronRunsDueJobAfterClusterOutageEnds(t *testing.T) {
 // killed during that run, together with the Raft leader. The next leader is killed just before a due time.
 func TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for three due times")
+	testenv.RequireSpareCPU(t, "the killed run must expire and be repeated within its minute")
 	requireShell(t)
-	t.Parallel()
 	c, dir := startThreeNodes(t), t.TempDir()
 	const text = `# conch: tick --attempts 2
 * * * * * echo "$CONCH_PERIOD $REPLICA" >>started; mkdir first 2>/dev/null && sleep 600; echo "$CONCH_PERIOD" >>finished
