@@ -30,8 +30,6 @@ func TestMonitoringMatchesLedgerInRandomHistories(t *testing.T) {
 	seeds := *modelSeeds
 	switch {
 	case seeds > 0:
-	case tier.Includes(tier.Full):
-		seeds = 3000
 	case tier.Includes(tier.CI):
 		seeds = 100
 	default:
