@@ -82,5 +82,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"3 pace=1 length=3.7s work=keeping programs=today",
 			"the simulation's own: a node crashed between two membership changes of a batch, and the checker took the first for the newest"},
 		{"1374", "after a restart on a full disk, a snapshot took the space of the next log segment, and the node stopped at the marker"},
+		{"1799429828402 clients=2 length=4.06s links=distant faults=0,1,4",
+			"the simulation's own: a second fault on a slow disk set the longest time of a sync below the shortest"},
 	}
 }

@@ -143,7 +143,7 @@ func (w *world) diskFault(kind Fault, rng *rand.Rand, n *node) bool {
 			w.degradeLeaderDisk(rng, l)
 			break
 		}
-		n.slow = randomDuration(rng, 5*time.Millisecond, 700*time.Millisecond)
+		n.slow = max(n.fast, randomDuration(rng, 5*time.Millisecond, 700*time.Millisecond)) // An earlier fault may have raised fast.
 		w.logf("node %v has a disk that takes up to %v", n.id, n.slow)
 		w.after(randomDuration(rng, 100*time.Millisecond, 5*time.Second), n.resetLatency)
 	case faultFullDisk:
