@@ -251,7 +251,7 @@ func (r *reader) checkAccess(t *testing.T) {
 	m.expect(t, "stat -c %a /etc/conch-cron.env /etc/conch/secret", "600\n600")
 	for _, c := range []struct{ command, want string }{
 		{withURL + "conch lock other -- true", `may not acquire the lock "other", only locks that start with "demo/"`},
-		{withURL + "CONCH_URL=$(echo $CONCH_URL | sed 's/:[^:]*@/@/') conch lock demo/other -- true", "anonymous cannot open a session"},
+		{withURL + "CONCH_URL=$(echo $CONCH_URL | sed 's/:[^:]*@/@/') conch lock demo/other -- true", "anonymous may not acquire the lock"},
 		{"runuser reader --command 'conch lock demo/other -- true'", "CONCH_URL"},
 		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "TLS"},
 	} {
