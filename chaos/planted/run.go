@@ -131,7 +131,7 @@ func (r *runner) searchForBugs(ctx context.Context, bugs []bug.Bug) ([]*bugResul
 	}
 	for name, l := range r.layers {
 		if len(l.flaky) > 0 {
-			fmt.Fprintf(r.out, "%s: %v failed without a bug, too, and did not count\n", name, l.flaky)
+			fmt.Fprintf(r.out, "%s: %v did not count, because they failed without a bug too, or only once with it\n", name, l.flaky)
 		}
 	}
 	return results, nil
