@@ -120,7 +120,13 @@ func newCallers(withJava bool) []newCaller {
 	callers := []newCaller{
 		{"conch lock", command("ran", "lock", "NAME", "--", "echo", "ran")},
 		{"conch kv put", command("revision", "kv", "put", "NAME", "v", "-o", "json")},
-		{"conch snapshot save", command("revision", "snapshot", "save", "DIR/backup", "-o", "json")},
+		{"conch snapshot save", func(t *testing.T, r route, name string) {
+			args := []string{"snapshot", "save", "DIR/backup", "-o", "json"}
+			if r.cell != defaultCell && r.cluster.tokenFile(r.cell) != "" { // The token of another cell cannot save all cells.
+				args = append(args, "--cell", r.cell)
+			}
+			command("revision", args...)(t, r, name)
+		}},
 		{"conch kv get", command(storedValue, "kv", "get", storedKey)},
 		{"conch once", command("ran", "once", "NAME", "--every", "1d", "--", "echo", "ran")},
 		{"conch elect", command("ran", "elect", "NAME", "--", "echo", "ran")},
