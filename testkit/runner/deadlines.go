@@ -86,8 +86,12 @@ func deadlineSteps(t tier.Tier, tests []deadlineTest) (steps []step) {
 		}
 	}
 	for _, dir := range slices.Sorted(maps.Keys(sharing)) {
-		size := (len(sharing[dir]) + maxStepsPerPackage - 1) / maxStepsPerPackage
-		for group := range slices.Chunk(sharing[dir], size) {
+		// The tests of a file take similar times, so neighbors go to different steps.
+		groups := make([][]deadlineTest, min(len(sharing[dir]), maxStepsPerPackage))
+		for i, test := range sharing[dir] {
+			groups[i%len(groups)] = append(groups[i%len(groups)], test)
+		}
+		for _, group := range groups {
 			steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", len(steps)+1), group))
 		}
 	}

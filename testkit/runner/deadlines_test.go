@@ -82,10 +82,12 @@ func TestOnlyTestsThatNeedSpareCPURunSideBySide(t *testing.T) {
 	}
 	want := []string{
 		"deadlines.1 -run=^TestA$ [a] false\n",
-		"deadlines.2 -run=^Test0$|^Test1$ [b] false\n",
-		"deadlines.3 -run=^Test2$|^Test3$ [b] false\n",
-		"deadlines.4 -run=^Test4$|^Test5$ [b] false\n",
-		"deadlines.5 -run=^Test6$ [b] false\n",
+		"deadlines.2 -run=^Test0$|^Test6$ [b] false\n",
+		"deadlines.3 -run=^Test1$ [b] false\n",
+		"deadlines.4 -run=^Test2$ [b] false\n",
+		"deadlines.5 -run=^Test3$ [b] false\n",
+		"deadlines.6 -run=^Test4$ [b] false\n",
+		"deadlines.7 -run=^Test5$ [b] false\n",
 		"deadlines -run=^TestAlone$ [b] true\n",
 	}
 	if !slices.Equal(got, want) {

@@ -121,18 +121,15 @@ func smokeSteps() []step {
 
 // sampleSteps returns the parts of the full tier's steps race-slow and portable-all that the release check runs.
 func sampleSteps() []step {
-	return []step{
-		raceSDK(),
-		goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails"),
+	raceRaft := goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails")
+	return append(inPhase("java", onSpareCPU(raceRaft), onSpareCPU(raceSDK())),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
 			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
-	}
+	)
 }
 
 // javaAndAnalysisSteps returns the step that builds and tests all jars, and the steps that use the CPUs while its tests wait for timers.
 func javaAndAnalysisSteps() []step {
-	computingTests := goTest("unit-computing", "", onlyComputing)
-	computingTests.computes = true
 	return inPhase("java",
 		step{name: "java", command: makeTargets("java-all"), prepares: true},
 		compute("lint-go", "vet", "staticcheck"),
@@ -140,7 +137,7 @@ func javaAndAnalysisSteps() []step {
 		compute("tidy", "check-tidy"),
 		compute("platforms", "vet-platforms"),
 		step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), computes: true},
-		computingTests,
+		onSpareCPU(goTest("unit-computing", "", onlyComputing)),
 	)
 }
 
@@ -202,7 +199,13 @@ func prepare(name string, targets ...string) step {
 
 // compute returns a step that only compiles or analyzes code.
 func compute(name string, targets ...string) step {
-	return step{name: name, command: makeTargets(targets...), computes: true}
+	return onSpareCPU(step{name: name, command: makeTargets(targets...)})
+}
+
+// onSpareCPU gives a step only the CPU time that the other steps of its phase leave.
+func onSpareCPU(s step) step {
+	s.computes = true
+	return s
 }
 
 // goTest returns a step that tests packages. Its timeout is for a hung test, and is generous for a busy machine.
