@@ -63,6 +63,7 @@ def test_fastapi_with_module_level_locks():
 def test_types_with_mypy(tmp_path, source):
     if not shutil.which("mypy"):
         pytest.skip("mypy is not on PATH")
-    command = ["mypy", "--strict", "--cache-dir", tmp_path, "typed.py"]
+    version = f"{sys.version_info.major}.{sys.version_info.minor}"  # mypy itself may run on an older Python.
+    command = ["mypy", "--strict", "--python-version", version, "--cache-dir", tmp_path, "typed.py"]
     checked = subprocess.run(command, cwd=APPS, env={**os.environ, "MYPYPATH": str(source)}, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout
