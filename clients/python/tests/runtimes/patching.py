@@ -9,9 +9,12 @@ def patch(runtime):
 
         monkey.patch_all(thread=threads)
     elif runtime.startswith("eventlet"):
+        import contextlib
+        import io
         import warnings
 
         warnings.filterwarnings("ignore", "(?s).*[Ee]ventlet")  # it advises against itself, and against fork
         import eventlet
 
-        eventlet.monkey_patch(all=True, thread=threads)
+        with contextlib.redirect_stderr(io.StringIO()):  # Even in an empty program, it reports an RLock that it cannot patch.
+            eventlet.monkey_patch(all=True, thread=threads)
