@@ -177,7 +177,10 @@ func fullSteps() []step {
 		goTest("race-slow", "", slowWithRace, "-race"),
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 		{name: "placement-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/placementsim -seeds 20000")},
-		{name: "cron-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./cmd/conch/crontab -run MatchesLedger -seeds 3000")},
+		{
+			name:    "cron-simulation",
+			command: strings.Fields("go test -count=1 -timeout=60m ./cmd/conch/crontab -run MatchesLedger -seeds 3000"),
+		},
 		bench,
 		{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites"), exclusive: true},
 		{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
