@@ -71,14 +71,24 @@ func walkTestFiles(repository fs.FS, visit func(name string) error) error {
 // maxStepsPerPackage is large enough to spread the tests evenly over the running steps. Each step links its tests again.
 const maxStepsPerPackage = 2 * parallelSteps
 
+// longSharingTests lists the tests that share the machine and take more than a minute. One that started late would keep its phase
+// running by itself, so each has a step of its own among the first.
+var longSharingTests = []string{
+	"TestNamedCrontabOutlivesItsHolder", "TestWorkGetsDoneOrSomebodyIsTold", "TestHoldersKeepLocksDuringNetworkFaults",
+	"TestPythonClientMeetsItsDeadlines",
+}
+
 // deadlineSteps returns the steps that run the deadline tests of a tier. The tests that share the machine come first, in numbered steps
 // that run only beside each other. The last step runs the other tests one at a time.
 func deadlineSteps(t tier.Tier, tests []deadlineTest) (steps []step) {
 	var alone []deadlineTest
+	var groups [][]deadlineTest
 	sharing := map[string][]deadlineTest{} // by package
 	for _, test := range tests {
 		switch {
 		case test.tier > t:
+		case test.sharesMachine && slices.Contains(longSharingTests, test.name):
+			groups = append(groups, []deadlineTest{test})
 		case test.sharesMachine:
 			sharing[test.dir] = append(sharing[test.dir], test)
 		default:
@@ -87,13 +97,14 @@ func deadlineSteps(t tier.Tier, tests []deadlineTest) (steps []step) {
 	}
 	for _, dir := range slices.Sorted(maps.Keys(sharing)) {
 		// The tests of a file take similar times, so neighbors go to different steps.
-		groups := make([][]deadlineTest, min(len(sharing[dir]), maxStepsPerPackage))
+		dealt := make([][]deadlineTest, min(len(sharing[dir]), maxStepsPerPackage))
 		for i, test := range sharing[dir] {
-			groups[i%len(groups)] = append(groups[i%len(groups)], test)
+			dealt[i%len(dealt)] = append(dealt[i%len(dealt)], test)
 		}
-		for _, group := range groups {
-			steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", len(steps)+1), group))
-		}
+		groups = append(groups, dealt...)
+	}
+	for i, group := range groups {
+		steps = append(steps, deadlineStep(fmt.Sprint("deadlines.", i+1), group))
 	}
 	last := deadlineStep("deadlines", alone)
 	last.exclusive = true

@@ -95,6 +95,15 @@ func TestOnlyTestsThatNeedSpareCPURunSideBySide(t *testing.T) {
 	}
 }
 
+func TestLongSharingTestsHaveTheFirstDeadlineSteps(t *testing.T) {
+	first := deadlineSteps(tier.Release, repositoryDeadlineTests())[:len(longSharingTests)]
+	for _, name := range longSharingTests {
+		if !slices.ContainsFunc(first, func(s step) bool { return slices.Contains(s.flags, "-run=^"+name+"$") }) {
+			t.Errorf("%s has no step of its own among the first %d, want one", name, len(first))
+		}
+	}
+}
+
 func TestOnlyDeadlineStepsArePlannedForTheirPhase(t *testing.T) {
 	for _, s := range stepsOfAllTiers() {
 		if !s.exclusive && s.idle != (s.phase == "deadlines") {
