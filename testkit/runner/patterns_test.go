@@ -65,9 +65,11 @@ func expectMatches(t *testing.T, source, pattern string, names []string) {
 
 func TestRunAndSkipPatternsOfStepsMatchExistingTests(t *testing.T) {
 	for _, s := range stepsOfAllTiers() {
-		for _, flag := range s.flags {
+		for _, flag := range slices.Concat(s.flags, s.command) {
 			if name, pattern, _ := strings.Cut(flag, "="); name == "-run" || name == "-skip" {
-				isSelected := func(p goPackage) bool { return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) }
+				isSelected := func(p goPackage) bool {
+					return path.Clean(s.dir) == p.module && (s.selectsPackage(p.dir) || slices.Contains(s.command, "./"+p.dir))
+				}
 				expectMatches(t, "step "+s.name, pattern, testNames(t, isSelected))
 			}
 		}

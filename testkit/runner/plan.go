@@ -136,7 +136,7 @@ func javaAndAnalysisSteps() []step {
 		compute("lint-other", "lint-other", "page-types"),
 		compute("tidy", "check-tidy"),
 		compute("platforms", "vet-platforms"),
-		step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2"), computes: true},
+		onSpareCPU(step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2")}),
 		onSpareCPU(goTest("unit-computing", "", onlyComputing)),
 	)
 }
@@ -179,7 +179,7 @@ func fullSteps() []step {
 		{name: "placement-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/placementsim -seeds 20000")},
 		{
 			name:    "cron-simulation",
-			command: strings.Fields("go test -count=1 -timeout=60m ./cmd/conch/crontab -run MatchesLedger -seeds 3000"),
+			command: strings.Fields("go test -count=1 -timeout=60m ./cmd/conch/crontab -run=MatchesLedger -seeds 3000"),
 		},
 		bench,
 		{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites"), exclusive: true},
