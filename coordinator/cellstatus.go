@@ -36,7 +36,7 @@ func (s *cellServer) publishStats() {
 	f.locks.Store(uint64(m.Locks().Locked()))
 	f.dataBytes.Store(uint64(m.Store().Bytes()))
 	f.quotaBytes.Store(uint64(m.Store().Settings().QuotaBytes))
-	s.history.publish(m)
+	s.history.publish(m, s.cfg.hostNow())
 	if d := m.Directory(); f.directory.Load() != d {
 		f.directory.Store(d)
 		f.adminResets.Store(m.Adopted())

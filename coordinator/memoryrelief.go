@@ -73,7 +73,7 @@ func (r *memoryRelief) step() {
 	held, dropping := uint64(r.port.Stats().Connections)*memorybudget.ConnectionBytes, uint64(0)
 	var growth uint64
 	for i, cell := range cells {
-		growth += cell.history.recentBytes.Load()
+		growth += cell.history.growth(cell.cfg.hostNow())
 		total := cell.history.totalBytes.Load()
 		sizes[i] = min(total, cell.history.retainedBytes.Load())
 		held, dropping = held+total, dropping+total-sizes[i]
@@ -125,7 +125,8 @@ type historyMemory struct {
 	// recentBytes is the growth during the [memorybudget.ReliefTime] before the last entry. The entries' own times count, so that
 	// replaying the log or catching up does not look like a burst.
 	recentBytes atomic.Uint64
-	compacting  atomic.Bool // an early compaction is queued, or waits for its reply
+	publishedAt atomic.Int64 // the host's time at the last entry
+	compacting  atomic.Bool  // an early compaction is queued, or waits for its reply
 
 	// Only the loop uses the following fields.
 	bytesPerStoredByte float64 // the ratio of the estimate to [store.Store.HistoryMemory]
@@ -134,7 +135,7 @@ type historyMemory struct {
 }
 
 // publish updates the sizes. They include the records of free locks and elections, which compaction removes with their history.
-func (h *historyMemory) publish(m *machine.Machine) {
+func (h *historyMemory) publish(m *machine.Machine, now time.Duration) {
 	s := m.Store()
 	total, retained := s.HistoryMemory()
 	released := max(0, int(s.Len(store.Locks)+s.Len(store.Elections))-m.Locks().Locked()-m.Elections().Led())
@@ -142,6 +143,15 @@ func (h *historyMemory) publish(m *machine.Machine) {
 	h.totalBytes.Store(uint64(float64(total)*h.bytesPerStoredByte) + uint64(s.PinnedBytes()))
 	h.recentBytes.Store(uint64(s.HistoryMemorySince(m.Wall() - memorybudget.ReliefTime.Milliseconds())))
 	h.retainedBytes.Store(uint64(float64(retained) * h.bytesPerStoredByte))
+	h.publishedAt.Store(int64(now))
+}
+
+// growth returns recentBytes, unless the cell has been idle for so long that this growth is over.
+func (h *historyMemory) growth(now time.Duration) uint64 {
+	if now-time.Duration(h.publishedAt.Load()) > memorybudget.ReliefTime {
+		return 0
+	}
+	return h.recentBytes.Load()
 }
 
 // compactEarly starts to compact the cell's history to keepBytes of memory, because the node's memory use is u. Any goroutine may call

@@ -34,10 +34,7 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 		createCells(t, leader, "small")
 		growHistory(t, follower, "small", 2)
 		growHistory(t, follower, DefaultCell, 6)
-		time.Sleep(2 * memorybudget.ReliefTime) // After the next entry of each cell, the growth is over.
-		for _, cell := range []string{"small", DefaultCell} {
-			putZeros(t, follower, cell, "other", 1)
-		}
+		time.Sleep(2 * memorybudget.ReliefTime) // The growth is over.
 		relief, history := follower.newMemoryRelief(), &follower.defaultCell.history
 		measured := memorybudget.Usage{Needed: 29 << 20, Limit: 40 << 20} // 3 MiB above the target
 		relief.measure = func() (memorybudget.Usage, uint64) { return measured, 1 }
@@ -64,6 +61,7 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 }
 
 // TestOnlyFastWritesMakeHistoryGiveWayEarly writes as much history slowly as in a burst. A restart replays the slow writes quickly.
+// A burst that has ended does not count, although the cell applies no entry after it.
 func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 	testnet.RunVirtual(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
@@ -84,11 +82,18 @@ func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 		node = c.startNode(0, nil)
 		waitReady(t, node)
 		growHistory(t, node, DefaultCell, 1)
-		takeStep()
-		growHistory(t, node, DefaultCell, 1) // gives a compaction time to be applied
-		if got := node.defaultCell.compacted.Load(); got != 0 {
-			t.Fatalf("after slow writes and a restart, the history is compacted to revision %d, want it whole", got)
+		expectWholeHistory := func(after string) {
+			t.Helper()
+			takeStep()
+			growHistory(t, node, DefaultCell, 1) // gives a compaction time to be applied
+			if got := node.defaultCell.compacted.Load(); got != 0 {
+				t.Fatalf("after %s, the history is compacted to revision %d, want it whole", after, got)
+			}
 		}
+		expectWholeHistory("slow writes and a restart")
+		growHistory(t, node, DefaultCell, 6)
+		time.Sleep(2 * memorybudget.ReliefTime)
+		expectWholeHistory("a burst that has ended")
 		growHistory(t, node, DefaultCell, 6)
 		takeStep()
 		eventually(t, "a compaction after a burst", func() bool { return node.defaultCell.compacted.Load() != 0 })

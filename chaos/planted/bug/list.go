@@ -126,6 +126,7 @@ const (
 	CompactedTooFar
 	HistoryHasGaps
 	HistoryGrowthIgnored
+	EndedBurstCounts
 
 	// The cell on a node.
 
@@ -340,6 +341,7 @@ var bugs = [...]struct{ name, breaks string }{
 	CompactedTooFar:      {"compacted-too-far", "compaction drops history that it was to keep"},
 	HistoryHasGaps:       {"history-has-gaps", "reading the history in pages skips a revision between two pages"},
 	HistoryGrowthIgnored: {"history-growth-ignored", "a history that grows fast gives way too late to prevent a memory shortage"},
+	EndedBurstCounts:     {"ended-burst-counts", "history gives way early because of a burst that has ended"},
 
 	AnsweredBeforeCommit: {"answered-before-commit", "the leader answers a release when it has queued it"},
 	AliveBeforeCommit:    {"alive-before-commit", "a keep-alive is acknowledged before the entry that tells of it is committed"},
