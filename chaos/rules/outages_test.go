@@ -44,9 +44,18 @@ func laterCallInOutage(c *cell) {
 	worker.expectOutcome("error|not-granted", worker.tell("again"), 2*time.Second+silenceTimeout+atOnce)
 }
 
+// awaitFirstContact waits until an outage no longer meets a queued worker's first call. The request of conch lock can be in the queue
+// while its check for an election is unanswered, and the command reports its wait only after both.
+func (c *cell) awaitFirstContact(worker *process) {
+	if c.client == command {
+		worker.expectEver("^conch.*waiting")
+	}
+}
+
 func queuedInOutage(waitSeconds int) func(*cell) {
 	return func(c *cell) {
 		rival, worker := c.startQueued("lock", "brief", waitSeconds)
+		c.awaitFirstContact(worker)
 		c.stopNode()
 		time.Sleep(longOutage)
 		c.restartNode()
@@ -59,7 +68,9 @@ func queuedInOutage(waitSeconds int) func(*cell) {
 func timeoutEndsInOutage(c *cell) {
 	const timeout = 20 * time.Second
 	_, worker := c.startQueued("lock", "brief", int(timeout.Seconds()))
-	queued := c.stopNode()
+	queued := time.Now()
+	c.awaitFirstContact(worker)
+	c.stopNode()
 	end := worker.expectOutcome("error|not-granted", queued, timeout+silenceTimeout+atOnce)
 	if waited := end.at.Sub(queued); waited < timeout-atOnce {
 		c.Errorf("the wait ended after %v, want %v", waited, timeout)
