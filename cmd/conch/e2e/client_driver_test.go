@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -228,14 +229,31 @@ func (p *driverProcess) waitForLoss(claim string, limit time.Duration) error {
 		case left == "0" && time.Since(began) > limit+clientPollInterval:
 			return fmt.Errorf("the client reported the loss after %v, want at most %v", time.Since(began), limit)
 		case left == "0":
-			c := p.claims[claim]
-			c.lostAt = time.Now()
-			p.claims[claim] = c
+			p.noteLoss(claim)
 			return nil
 		case asked > limit:
 			return fmt.Errorf("after %v the client reports %s ms of remaining lease time, want 0 within %v", asked, left, limit)
 		}
 		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last request comes right at the limit.
+	}
+}
+
+// watchForLoss notes a loss that the client reports before ctx ends. A maximum hold time can end while a slower client is still in
+// the step, and the next step would see that loss too late. That step also reports a driver that has failed.
+func (p *driverProcess) watchForLoss(ctx context.Context, claim string) {
+	for sleepContext(ctx, clientPollInterval) && p.sendRequest(claim, map[string]any{"do": "remaining"}) == nil {
+		if left, _ := p.readResponse(claim); left == "0" {
+			p.noteLoss(claim)
+			return
+		}
+	}
+}
+
+// noteLoss records the time of the first report of a loss.
+func (p *driverProcess) noteLoss(claim string) {
+	if c := p.claims[claim]; c.lostAt.IsZero() {
+		c.lostAt = time.Now()
+		p.claims[claim] = c
 	}
 }
 
