@@ -105,10 +105,10 @@ func (w *entryGenerator) level5Txn() machine.Op {
 		// The claim carries the label that an Unlock selects, so a later draw can end its grant.
 		if w.oneIn(2) {
 			claim := w.acquireOp().(*machine.Acquire)
-			claim.Labels = unlockLabels
+			claim.Labels = sessions.Labels{{Key: "client", Value: unlockClient}}
 			return claim
 		}
-		o.Unlocks = []machine.Unlock{{Name: "a", End: "c", Client: unlockLabels[0].Value, Break: w.oneIn(2)}}
+		o.Unlocks = []machine.Unlock{{Name: "a", End: "c", Client: unlockClient, Break: w.oneIn(2)}}
 	default:
 		o.Txn = store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/job"}}}}
 		actions := []machine.Action{machine.ActionPause, machine.ActionResume, machine.ActionRemove}
@@ -117,7 +117,7 @@ func (w *entryGenerator) level5Txn() machine.Op {
 	return o
 }
 
-var unlockLabels = sessions.Labels{{Key: "client", Value: "consul"}}
+const unlockClient = "consul"
 
 // level5DirectoryOp adds the fields of level 5 to a command of the cell directory.
 func (w *entryGenerator) level5DirectoryOp() machine.Op {
