@@ -29,7 +29,7 @@ func (l *Local) Stream(who Caller) *LocalStream {
 		st.out.End(e)
 	}
 	st.helloDone, st.Local = true, true
-	s.openStreams.Add(1)
+	s.responders.Add(1)
 	s.loop.Submit(service.Item{Run: func() { s.service.Join(&st.Stream) }, Dropped: st.out.End})
 	conn, _ := who.Conn.(*clientport.Conn)
 	return &LocalStream{stream: st, releaseConn: st.markConnInUse(conn)}

@@ -144,6 +144,8 @@ func (r *rpcConn) serveUnary(ctx context.Context, call wire.Call) {
 		var response any
 		c, e := r.cells.find(ctx, cellOf(q))
 		if e == nil {
+			c.responders.Add(1)
+			defer c.responders.Add(-1)
 			response, e = c.serveUnary(ctx, who, q)
 		}
 		switch {
@@ -196,7 +198,7 @@ func (r *rpcConn) serveStream(ctx context.Context, s *cellServer) {
 	st.conn, st.packets, st.cellErr = r.conn, r.out, r.cellErr
 	st.out.PrioritizeSessions()
 	_ = r.conn.LimitUnsent() // This fails only for a broken connection, which the reader notices.
-	s.openStreams.Add(1)
+	s.responders.Add(1)
 	s.cfg.load.RemoteStreams.Add(1)
 	defer s.cfg.load.RemoteStreams.Add(-1)
 	defer st.markConnInUse(r.conn)()

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"storj.io/drpc/drpcconn"
+	"storj.io/drpc/drpcmigrate"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/raftnode/disk"
@@ -49,6 +53,46 @@ func TestStopEndsPendingCallsAndHeldLockSurvivesRestart(t *testing.T) {
 		if again := b.mustAcquire(session, 1, "x"); again.GetToken() != grant.GetToken() {
 			t.Errorf("after the restart, the repeated acquire got token %d, want the original token %d", again.GetToken(), grant.GetToken())
 		}
+	})
+}
+
+// slowLink is a connection that takes a millisecond for each 4 KiB that it receives.
+type slowLink struct{ net.Conn }
+
+func (l slowLink) Read(b []byte) (int, error) {
+	time.Sleep(time.Millisecond)
+	return l.Conn.Read(b[:min(len(b), 4<<10)])
+}
+
+// Write hides a reset, which a slow link reports only later. A drpc client writes again after it has read the response.
+func (l slowLink) Write(b []byte) (int, error) {
+	_, _ = l.Conn.Write(b)
+	return len(b), nil
+}
+
+func TestStopLetsUnaryCallWriteItsResponse(t *testing.T) {
+	testnet.RunVirtual(t, func(t *testing.T) {
+		const size = 1 << 20
+		c := newTestCluster(t, 1, nil)
+		node := c.nodes[c.waitForLeader()]
+		putZeros(t, node, DefaultCell, "k", size)
+		raw, err := testnet.Dial(t, c.addressOf(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn := drpcconn.New(drpcmigrate.NewHeaderConn(slowLink{raw}, drpcmigrate.DRPCHeader))
+		defer conn.Close()
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		reading.Go(func() {
+			read := &api.Op{Op: &api.Op_Range{Range: &api.RangeRequest{Key: []byte("k")}}}
+			r, err := api.NewDRPCConchClient(conn).Txn(t.Context(), &api.TxnRequest{Success: []*api.Op{read}})
+			if err != nil || r.SizeVT() < size {
+				t.Errorf("the read during the stop returned %d bytes and the error %v, want the whole value", r.SizeVT(), err)
+			}
+		})
+		time.Sleep(20 * time.Millisecond) // The node is writing the response.
+		stopServer(t, node)
 	})
 }
 

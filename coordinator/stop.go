@@ -14,11 +14,11 @@ import (
 const (
 	drainTimeout           = time.Second // for frontends to finish the requests that they have read
 	pendingRequestsTimeout = time.Second // for proposed commands to be applied
-	flushTimeout           = time.Second // for streams to write their queued responses
+	flushTimeout           = time.Second // for streams and unary calls to write their responses
 )
 
-// Stop stops the node gracefully: it transfers the leadership, rejects new requests, ends the requests in flight, lets streams
-// write their queued responses, and closes everything. If ctx ends, Stop skips the remaining waits. It returns once all
+// Stop stops the node gracefully: it transfers the leadership, rejects new requests, ends the requests in flight, writes the
+// queued responses, and closes everything. If ctx ends, Stop skips the remaining waits. It returns once all
 // goroutines of the node have ended.
 func (s *Server) Stop(ctx context.Context) error {
 	s.shutdown(ctx, true, nil)
@@ -82,9 +82,9 @@ func (s *Server) stopComponents(ctx context.Context, graceful bool) {
 		})
 	})
 
-	// 4. Let streams write their queued responses.
+	// 4. Let streams and unary calls write their responses.
 	if graceful {
-		s.awaitStreams(ctx, all)
+		awaitResponders(ctx, all)
 	}
 	s.tasks.Cancel()
 	httpCtx, cancel := context.WithTimeout(ctx, flushTimeout)
@@ -156,20 +156,14 @@ func forEachConcurrently(all []*cellServer, f func(*cellServer)) {
 	wg.Wait()
 }
 
-// awaitStreams waits up to flushTimeout for all streams to end.
-func (s *Server) awaitStreams(ctx context.Context, all []*cellServer) {
+// awaitResponders waits up to flushTimeout for all streams and unary calls to end.
+func awaitResponders(ctx context.Context, all []*cellServer) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	gone := make(chan struct{})
-	s.tasks.Go(func(context.Context) { // returns at the latest when the connections are closed
-		for _, c := range all {
-			c.openStreams.Wait()
+	for _, c := range all {
+		for c.responders.Load() > 0 && ctx.Err() == nil {
+			time.Sleep(time.Millisecond)
 		}
-		close(gone)
-	})
-	select {
-	case <-gone:
-	case <-ctx.Done():
 	}
 }
 

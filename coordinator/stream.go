@@ -68,7 +68,7 @@ func (s *cellServer) endStream(st *stream) {
 	st.out.Close()
 	st.inFlight.Close()
 	s.loop.Post(func() { s.service.Leave(&st.Stream) })
-	s.openStreams.Done()
+	s.responders.Add(-1)
 }
 
 // errStreamEnded stops the reader of a stream that the node has ended.

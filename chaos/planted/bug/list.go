@@ -144,6 +144,7 @@ const (
 	OldOutlierCounts
 	DriftCountsAsWrong
 	HalfWithoutMedian
+	UnaryResponseCutOff
 
 	// Feature levels.
 
@@ -357,6 +358,7 @@ var bugs = [...]struct{ name, breaks string }{
 	OldOutlierCounts:     {"old-outlier-counts", "the old reading of a corrected clock forms a majority with the next wrong clock"},
 	DriftCountsAsWrong:   {"drift-counts-as-wrong", "after an outage, a clock that is slightly behind loses against a wrong clock"},
 	HalfWithoutMedian:    {"half-without-median", "after an outage, one wrong clock outvotes two correct ones in a cell of six nodes"},
+	UnaryResponseCutOff:  {"unary-response-cut-off", "a graceful stop closes a connection before a unary response is written"},
 
 	LearnersIgnored:     {"learners-ignored", "the level rises without a look at the learners"},
 	SilentMemberIgnored: {"silent-member-ignored", "the level rises without a member that is not heard of"},
