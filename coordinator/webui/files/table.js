@@ -51,8 +51,9 @@ export function table(v, label, columns, rows, keys, kind = '', gone = () => fal
  */
 const shown = new Map();
 
-/** Whether somebody points at the rows of a table, or has the focus among them. */
-const busy = (/** @type {string} */ name) => !!document.querySelector(`[data-table="${name}"] tbody:is(:hover, :focus-within)`);
+/** Whether somebody points at the rows of a table or at the button that updates their order, or has the focus there. */
+const busy = (/** @type {string} */ name) =>
+  !!document.querySelector(`[data-table="${name}"] :is(tbody, .moved button):is(:hover, :focus-within)`);
 
 /**
  * A table whose rows keep their places while somebody points at one or has the focus there; a button then offers the new order.
