@@ -74,8 +74,7 @@ const maxStepsPerPackage = 2 * parallelSteps
 // longSharingTests lists the tests that share the machine and take more than a minute. One that started late would keep its phase
 // running by itself, so each has a step of its own among the first.
 var longSharingTests = []string{
-	"TestNamedCrontabOutlivesItsHolder", "TestWorkGetsDoneOrSomebodyIsTold", "TestHoldersKeepLocksDuringNetworkFaults",
-	"TestPythonClientMeetsItsDeadlines",
+	"TestNamedCrontabOutlivesItsHolder", "TestWorkGetsDoneOrSomebodyIsTold", "TestPythonClientMeetsItsDeadlines",
 }
 
 // deadlineSteps returns the steps that run the deadline tests of a tier. The tests that share the machine come first, in numbered steps

@@ -51,7 +51,7 @@ var networkFaults = []networkFault{
 // row has TLS, the worst supported links between its zones, and holders of all clients and of conch lock.
 func TestHoldersKeepLocksDuringNetworkFaults(t *testing.T) {
 	tier.Require(t, tier.Release, "waits for a TTL after each fault")
-	testenv.RequireSpareCPU(t, "holders must keep locks with the default TTL")
+	testenv.RequireIdle(t, "the emulated links slow down if this process lacks CPU time")
 	wan.Require(t)
 	slots := make(chan struct{}, 3) // The rows mostly wait, but this process forwards their packets, and must keep time.
 	for _, fault := range networkFaults {
