@@ -41,6 +41,7 @@ type conn struct {
 	drained               chan struct{}     // closed when no non-idempotent call is in flight any more; nil unless a drain is waiting
 	cancelLeisure         func()            // cancels the work that only a healthy connection has time for; see whileHealthy
 	suspectSince          time.Duration     // when the client began to look for another node; 0 if it is not looking
+	missedClaimEvent      bool              // a claim event has arrived while another connection was the current one
 	ackedAt               time.Duration     // when a keep-alive was last acknowledged
 	adoptedAt             time.Duration     // when this became the client's current connection
 	// busyUntil says until when responses may be slow, because of other reconnecting clients or a slow link; 0 for a planned connection.
@@ -191,7 +192,7 @@ func (l *conn) Next() *api.ClientFrames {
 			taken++
 			continue
 		}
-		if l.draining && o.call != nil && o.call.policy == nonIdempotent {
+		if o.call != nil && l.holdsBackLocked(o.call) {
 			held = append(held, o)
 			taken++
 			continue
@@ -231,6 +232,12 @@ func (l *conn) Next() *api.ClientFrames {
 		return nil
 	}
 	return frame
+}
+
+// holdsBackLocked reports whether a call must wait, because a switch to another node would leave its outcome unknown.
+func (l *conn) holdsBackLocked(ca *call) bool {
+	isDoubtfulRetry := ca.lastRejection != nil && l.suspectSince > l.quorum.confirmedAt
+	return ca.policy == nonIdempotent && (l.draining || isDoubtfulRetry)
 }
 
 // renewBeforeLocked has the sessions renewed ahead of a large request, which delays all later keep-alives. It reports whether the

@@ -368,6 +368,7 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 		l.Fail(fmt.Errorf("no message from the node for %v", (c.failoverTriedAt - l.lastReceivedAt).Round(time.Millisecond)))
 	}
 	l.suspectSince = 0 // The timer goroutine may suspect the node again.
+	l.wakeWriter()
 	return nil
 }
 

@@ -36,8 +36,10 @@ func (d *dispatcher) handleEventLocked(l *conn, r *api.Response, now time.Durati
 			s.claims.handleContentionLocked(r.GetContention())
 		}
 	case r.GetSessionEnded() != nil:
-		if s := d.sessions.byID[SessionID(r.GetSessionEnded().GetSession())]; s != nil {
-			s.markLostLocked(sessionEndedError(s, r.GetSessionEnded()))
+		// Without a reason, the event answers a keep-alive. A pending AttachSession gets the same answer, with a more precise error.
+		e := r.GetSessionEnded()
+		if s := d.sessions.byID[SessionID(e.GetSession())]; s != nil && (s.attachedConn == l || e.GetReason() != api.EndReason_END_NONE) {
+			s.markLostLocked(sessionEndedError(s, e))
 		}
 	case r.GetLeader() != nil:
 		// A keep-alive may have been lost with the old leader.
@@ -58,7 +60,13 @@ func (d *dispatcher) handleResponseLocked(r *api.Response, now time.Duration) bo
 
 func (d *dispatcher) handleKeepAliveAckLocked(l *conn, ack *api.KeepAlive, now time.Duration) (sentAt time.Duration, ok bool) {
 	s := d.sessions.byID[SessionID(ack.GetSession())]
-	if s == nil || s.attachedConn != l {
+	if s == nil {
+		return 0, false
+	}
+	if s.attachedConn != l {
+		if l == d.sessions.conns.current && !s.isCellReplacedLocked() {
+			s.keepAlives.earlyAck = max(s.keepAlives.earlyAck, ack.GetNumber())
+		}
 		return 0, false
 	}
 	s.handleKeepAliveAckLocked(ack.GetNumber(), now)

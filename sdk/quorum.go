@@ -199,6 +199,9 @@ func (l *conn) receiveProbeLocked(r *api.Response, now time.Duration) {
 func (l *conn) confirmQuorumLocked(at time.Duration) {
 	q := &l.quorum
 	q.confirmedAt = max(q.confirmedAt, at)
+	if l.suspectSince != 0 {
+		l.wakeWriter() // It may have held calls back.
+	}
 	if q.waitingSince != 0 && at >= q.waitingSince {
 		l.endQuorumCheckLocked()
 		l.wakeByLocked(at)

@@ -246,14 +246,16 @@ func (l *conn) exchange(ctx context.Context, request func(id uint64) *api.Reques
 }
 
 // receiveUnusedLocked handles a message on a standby, or on a connection that the client has left. Keep-alive acknowledgements still
-// count on the latter. The server sends the rest again on the new connection.
+// count on the latter, unless the news of a loss may have preceded them. The server sends the rest again on the new connection.
 func (l *conn) receiveUnusedLocked(r *api.Response, now time.Duration) {
 	switch {
 	case r.GetId() == 0 && r.GetLeader() != nil:
 		l.leader = r.GetLeader()
-	case r.GetId() == 0:
+	case r.GetClaim() != nil:
+		l.missedClaimEvent = true
+	case r.GetAlive() != nil && !l.missedClaimEvent:
 		l.handleKeepAliveAcksLocked(r.GetAlive(), now)
-	case r.GetId() == l.exchangeID:
+	case r.GetId() != 0 && r.GetId() == l.exchangeID:
 		l.exchangeID = 0
 		l.exchanged <- r
 	}

@@ -70,6 +70,11 @@ export class Dispatcher {
     this.#ready = new Set(this.tasks);
   }
 
+  /** Resumes the tasks that have waited for the end of a search. */
+  onSearchEnd() {
+    for (const task of this.tasks) if (!task.isRepeatable) this.advance(task);
+  }
+
   /** Makes sure that the timeouts of all tasks are applied at a time. @param {number} time */
   expireAt(time) {
     this.#sweepAt = Math.min(this.#sweepAt, time);
@@ -142,7 +147,8 @@ export class Dispatcher {
     for (const task of this.#ready) {
       if (this.#isWindowFull) return;
       this.#ready.delete(task);
-      const request = task.requestID || this.#paused.has(task) ? undefined : task.nextRequest(link);
+      const awaitsSearch = !task.isRepeatable && this.#engine.router.isSearching; // a switch would leave the outcome unknown
+      const request = task.requestID || this.#paused.has(task) || awaitsSearch ? undefined : task.nextRequest(link);
       if (request) this.#send(link, task, request[0], request[1], time);
     }
   }

@@ -34,6 +34,8 @@ final class Session {
   /** The sequence number 1 belongs to the claim. */
   private long lastSequence = Claim.SEQUENCE;
   private long lastKeepAlive;
+  /** The newest keep-alive that was acknowledged while the session was not attached; 0 if there is none. */
+  private long earlyAcknowledgement;
   private boolean attached = true;
   private Call attachCall;
   /** The incarnation of the cluster that has last confirmed the session. */
@@ -62,7 +64,12 @@ final class Session {
   }
 
   boolean isRenewable() {
-    return attached && renewing && deadline < claim.expiresAt;
+    return attached && needsKeepAlives();
+  }
+
+  /** In another incarnation of the cluster, the ID may belong to another client. */
+  boolean isRenewableBeforeAttach() {
+    return core.transport.isConnectedTo(life) && needsKeepAlives();
   }
 
   /** Has a keep-alive sent now, unless the session lasts until its claim expires. The result completes with the acknowledgement. */
@@ -152,6 +159,12 @@ final class Session {
   }
 
   void onAlive(long number) {
+    if (!attached) { // Only the response to the attach tells whether the lock is still held.
+      if (isRenewableBeforeAttach()) {
+        earlyAcknowledgement = Math.max(earlyAcknowledgement, number);
+      }
+      return;
+    }
     claim.expireIfDue(Clock.now()); // A late acknowledgement revives no lock.
     // The cluster also acknowledges a session that has lost its lock, so a holder must first have the response about its claim.
     if (number > lastKeepAlive || (claim.wasDelivered() && pending.containsKey(Claim.SEQUENCE))) {
@@ -224,7 +237,15 @@ final class Session {
     pending.values().forEach(core.transport::transmit);
     renewAt = Clock.now();
     core.noteDeadline(renewAt);
+    if (earlyAcknowledgement != 0) {
+      onAlive(earlyAcknowledgement);
+      earlyAcknowledgement = 0;
+    }
     claim.deliverIfReady();
+  }
+
+  private boolean needsKeepAlives() {
+    return renewing && deadline < claim.expiresAt;
   }
 
   /**

@@ -1,5 +1,6 @@
 package io.github.conchlock.conch;
 
+import io.github.conchlock.conch.internal.api.EndReason;
 import io.github.conchlock.conch.internal.api.KeepAlive;
 import io.github.conchlock.conch.internal.api.KeepAliveRequest;
 import io.github.conchlock.conch.internal.api.Request;
@@ -38,7 +39,9 @@ final class Sessions {
     byId.remove(session.id, session);
   }
 
+  /** Renews and attaches the sessions on a new connection. The keep-alives go first, because a deadline may be near. */
   void attachAll() {
+    send(byId.values().stream().filter(Session::isRenewableBeforeAttach).toList(), Clock.now());
     List.copyOf(byId.values()).forEach(Session::attach);
   }
 
@@ -98,7 +101,7 @@ final class Sessions {
 
   void onEvent(Response event) {
     for (KeepAlive alive : event.getAlive().getSessionsList()) {
-      find(alive.getSession()).filter(Session::isAttached).ifPresent(session -> session.onAlive(alive.getNumber()));
+      find(alive.getSession()).ifPresent(session -> session.onAlive(alive.getNumber()));
       core.transport.standby.onSessionRenewed();
     }
     if (event.hasClaim()) {
@@ -107,7 +110,9 @@ final class Sessions {
     if (event.hasSessionEnded()) {
       SessionEnded ended = event.getSessionEnded();
       String why = ("its session has ended: " + Predecessor.nameOf(ended.getReason()) + " " + ended.getMessage()).strip();
-      find(ended.getSession()).ifPresent(session -> session.end(why));
+      // Without a reason, the event answers a keep-alive. A pending attach gets the same answer, and also confirms the holder's stop.
+      find(ended.getSession()).filter(session -> session.isAttached() || ended.getReason() != EndReason.END_NONE)
+          .ifPresent(session -> session.end(why));
     }
   }
 

@@ -80,6 +80,11 @@ final class Transport {
     return life;
   }
 
+  /** Reports whether the connected node has stated this incarnation of the cluster. */
+  boolean isConnectedTo(long incarnation) {
+    return connection != null && incarnation != 0 && connection.hello.getLife() == incarnation;
+  }
+
   /** Sends a request once, and ignores any response. */
   void post(Request.Builder request) {
     if (connection != null) {
@@ -90,6 +95,9 @@ final class Transport {
   /** Sends a pending call, unless it is in flight, or must wait for a connection or its session. */
   void transmit(Call call) {
     if (connection == null || call.id != 0 || (call.session != null && call.session.awaitsAttach())) {
+      return;
+    }
+    if (call.atMostOnce && dialer != null) { // A switch to another node would leave the outcome unknown.
       return;
     }
     if (call.session != null && call.session.isOfFormerCluster()) {

@@ -153,6 +153,28 @@ class RequestsTest extends ClusterFixture {
   }
 
   @Test
+  void acknowledgementBeforeTheAttachCountsAfterIt() throws Exception {
+    Lease lease = conch.lock(name, LONG_TTL);
+    long deadline = readDeadline(lease);
+    CompletableFuture<Void> acknowledged = new CompletableFuture<>();
+    relay.hidden = response -> response.hasAttachSession() || (response.hasAlive() && !acknowledged.complete(null));
+    relay.cut();
+    acknowledged.get();
+    conch.get(name); // Its response follows the acknowledgement.
+    assertEquals(deadline, readDeadline(lease));
+    relay.hidden = Response::hasAlive;
+    relay.cut();
+    lease.put(name, "attached");
+    assertTrue(readDeadline(lease) > deadline, "the deadline is unchanged, want the early keep-alive to count");
+  }
+
+  private static long readDeadline(Lease lease) {
+    synchronized (lease.claim.core) {
+      return lease.claim.session.deadline;
+    }
+  }
+
+  @Test
   void writeWithALostResponseIsRepeatedWithItsSequenceNumber() throws Exception {
     Lease lease = conch.lock(name, LONG_TTL);
     CompletableFuture<Void> lost = relay.lose(Request.OpCase.TXN, true);
