@@ -262,6 +262,10 @@ final class Connection {
     return probed;
   }
 
+  boolean isReceiving(long now) {
+    return drpc.isReceiving(now);
+  }
+
   /** Reports whether the response to a probe proves no quorum, so that the probe must be repeated. */
   static boolean isUnanswered(Response probed) {
     Code code = probed.getError().getCode();

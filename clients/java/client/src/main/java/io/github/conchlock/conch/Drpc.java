@@ -24,10 +24,13 @@ final class Drpc {
   private static final int DONE_BIT = 0x01;
   private static final int CONTROL_BIT = 0x80;
   private static final int STREAM_ID = 1;
+  /** For how long the rest of a packet may pause. */
+  private static final long MAX_GAP_MILLIS = 1_000;
 
   private final DataInputStream in;
   private final OutputStream out;
   private long lastMessageId;
+  private volatile long receivingUntil;
 
   /** The frames with one message ID, joined. */
   record Packet(int kind, byte[] data) {}
@@ -77,13 +80,31 @@ final class Drpc {
         throw new ProtocolException("the response is not a valid frame: check the port, and whether the node requires TLS");
       }
       byte[] part = new byte[(int) length];
-      in.readFully(part);
+      readPart(part, (control & DONE_BIT) != 0);
       if ((control & CONTROL_BIT) != 0) {
         continue;
       }
       data.writeBytes(part);
       if ((control & DONE_BIT) != 0) {
         return new Packet(control >> 1, data.toByteArray());
+      }
+    }
+  }
+
+  /** Reports whether a large packet is arriving, or has just arrived. */
+  boolean isReceiving(long now) {
+    return now < receivingUntil;
+  }
+
+  private void readPart(byte[] part, boolean isLast) throws IOException {
+    for (int filled = 0; filled < part.length; ) {
+      int count = in.read(part, filled, part.length - filled);
+      if (count < 0) {
+        throw new EOFException("the node has closed the stream");
+      }
+      filled += count;
+      if (filled < part.length || !isLast) {
+        receivingUntil = Clock.now() + MAX_GAP_MILLIS;
       }
     }
   }

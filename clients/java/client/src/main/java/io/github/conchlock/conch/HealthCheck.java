@@ -68,7 +68,7 @@ final class HealthCheck {
       return;
     }
     probe(now);
-    if (!transport.awaitsLargeRequest(now)) {
+    if (!transport.awaitsTransfer(now)) {
       noteOutage(probedAt);
       transport.dial();
     }

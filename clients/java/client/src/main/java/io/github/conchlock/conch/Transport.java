@@ -209,12 +209,12 @@ final class Transport {
   }
 
   /**
-   * Reports whether a large request explains the node's silence, and every session has time left to try another node. A new connection
-   * would send the request again.
+   * Reports whether a large request or response explains the node's silence, and every session has time left to try another node. A new
+   * connection would start the transfer again.
    */
-  boolean awaitsLargeRequest(long now) {
-    return inFlight.values().stream().anyMatch(call -> call.transferMillis > 0 && now < call.sentAt + call.transferMillis)
-        && !core.sessions.isAnyNearDeadline(now);
+  boolean awaitsTransfer(long now) {
+    boolean isSending = inFlight.values().stream().anyMatch(call -> call.transferMillis > 0 && now < call.sentAt + call.transferMillis);
+    return (isSending || connection.isReceiving(now)) && !core.sessions.isAnyNearDeadline(now);
   }
 
   /** Reports whether another connection could take over the requests in flight. A large request would have to start again. */

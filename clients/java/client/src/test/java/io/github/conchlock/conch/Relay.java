@@ -5,7 +5,9 @@ import io.github.conchlock.conch.internal.api.LeaderHint;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import io.github.conchlock.conch.internal.api.ServerFrames;
+import java.io.FilterOutputStream;
 import java.io.IOException;
+import java.io.OutputStream;
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -19,6 +21,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Predicate;
 import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
@@ -26,6 +29,7 @@ import java.util.stream.Collectors;
 /** A proxy in front of a node that records a client's requests, and loses or changes chosen messages. */
 final class Relay implements AutoCloseable {
   private static final Set<Request.OpCase> BACKGROUND = Set.of(Request.OpCase.HELLO, Request.OpCase.WHO_AM_I, Request.OpCase.KEEP_ALIVE);
+  private static final int CHUNK_BYTES = 16 << 10;
 
   final List<Request> requests = new CopyOnWriteArrayList<>();
   volatile UnaryOperator<Request> rewrite = UnaryOperator.identity();
@@ -45,6 +49,8 @@ final class Relay implements AutoCloseable {
   volatile UnaryOperator<Response> rewriteResponse = UnaryOperator.identity();
   /** New connections are served only once the future completes, as on a busy node. */
   volatile CompletableFuture<Void> admission = CompletableFuture.completedFuture(null);
+  /** The pause after each 16 KiB of a response, as on a slow link. */
+  volatile long chunkPauseMillis;
   final AtomicInteger acceptedConnections = new AtomicInteger();
   final AtomicInteger openConnections = new AtomicInteger();
 
@@ -127,13 +133,27 @@ final class Relay implements AutoCloseable {
       client.setTcpNoDelay(true);
       node.setTcpNoDelay(true);
       client.getInputStream().readNBytes(Drpc.HEADER.length);
-      Drpc down = new Drpc(client.getInputStream(), client.getOutputStream());
+      Drpc down = new Drpc(client.getInputStream(), throttle(client.getOutputStream()));
       Drpc up = new Drpc(node.getInputStream(), node.getOutputStream());
       up.invoke(new String(down.readPacket().data(), StandardCharsets.US_ASCII));
       Map<Long, Fault> doomed = new ConcurrentHashMap<>();
       spawn(client, () -> forwardResponses(up, down, doomed));
       forwardRequests(down, up, doomed);
     }
+  }
+
+  private OutputStream throttle(OutputStream toClient) {
+    return new FilterOutputStream(toClient) {
+      @Override
+      public void write(byte[] data, int offset, int length) throws IOException {
+        for (int sent = 0; sent < length; sent += CHUNK_BYTES) {
+          if (sent > 0) {
+            LockSupport.parkNanos(chunkPauseMillis * 1_000_000);
+          }
+          out.write(data, offset + sent, Math.min(CHUNK_BYTES, length - sent));
+        }
+      }
+    };
   }
 
   private void forwardRequests(Drpc down, Drpc up, Map<Long, Fault> doomed) throws IOException {

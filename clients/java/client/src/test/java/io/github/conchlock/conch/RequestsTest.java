@@ -113,6 +113,16 @@ class RequestsTest extends ClusterFixture {
   }
 
   @Test
+  void largeResponseThatBlocksItsConnectionIsRequestedOnce() throws Exception {
+    String value = "x".repeat(1_400_000);
+    conch.lock(name, LONG_TTL).put(name, value);
+    relay.takeOperations();
+    relay.chunkPauseMillis = 30; // in all, longer than a probe's timeout
+    assertEquals(Optional.of(value), conch.get(name));
+    assertEquals("RANGE", relay.takeOperations());
+  }
+
+  @Test
   void interruptDuringAnOutageIsCompletedAfterIt() throws Exception {
     other.lock(name, LONG_TTL);
     Background<Lease> call = start(() -> conch.lock(name, LONG_TTL));
