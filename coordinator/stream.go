@@ -239,6 +239,9 @@ func (st *stream) Room(bytes int) bool { return st.out.HasSpace(bytes) }
 // Unwritten implements [service.Outlet].
 func (st *stream) Unwritten() int { return st.out.Bytes() }
 
+// SendFirst implements [service.Outlet].
+func (st *stream) SendFirst(id uint64) { st.out.SendFirst(id) }
+
 // Holds implements [service.Outlet].
 func (st *stream) Holds(holds bool) { st.hasSessionsOrWatches.Store(holds) }
 

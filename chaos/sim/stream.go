@@ -207,6 +207,9 @@ func (st *stream) Room(int) bool {
 // Unwritten implements [service.Outlet].
 func (st *stream) Unwritten() int { return 0 }
 
+// SendFirst implements [service.Outlet].
+func (st *stream) SendFirst(uint64) {}
+
 // Holds implements [service.Outlet].
 func (st *stream) Holds(bool) {}
 

@@ -25,7 +25,8 @@
 //     wait deadlines and lock delays are therefore functions of the log, equal on every node, and a new leader needs no special
 //     rules. A keep-alive is acknowledged when its entry is applied, so a new leader knows every acknowledged keep-alive. The
 //     cost is one entry per tenth of the shortest TTL (50 to 500 ms) while there are sessions. etcd clients wait for the
-//     acknowledgement, so they get an entry within 50 ms, or immediately once 64 keep-alives are waiting ([Cell.ExpediteKeepAlives]).
+//     acknowledgement, and a client that has reconnected may be near its deadline. Both get an entry within 50 ms, or immediately once
+//     64 keep-alives are waiting ([Cell.ExpediteKeepAlives]).
 //   - A leader does not count its own pauses. A gap of more than 100 ms between two turns means that the process was paused or
 //     that its clock jumped. The leader received no keep-alives meanwhile, so the gap does not count. Time also stops while the
 //     oldest entry has been in flight for more than 250 ms. Sessions then live longer than their TTL, never shorter. On a node

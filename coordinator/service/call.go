@@ -125,9 +125,14 @@ type Outlet interface {
 	Room(bytes int) bool
 	// Unwritten returns the number of queued bytes.
 	Unwritten() int
+	// SendFirst holds large results and watch events back for a short time, until the response with the given ID was pushed.
+	SendFirst(id uint64)
 	// Holds records whether the stream has sessions or watches.
 	Holds(bool)
 }
+
+// NextAcknowledgement stands for the next answer to a keep-alive in [Outlet.SendFirst]. Like all events, that answer has the ID 0.
+const NextAcknowledgement = 0
 
 // CatchUp resumes the watches that were paused because the stream's queue was full.
 func (st *Stream) CatchUp() {

@@ -183,8 +183,9 @@ func (c *client) Finish(api.Code) (open bool) {
 // noopOutlet is an Outlet that does nothing, for tests that read responses from the calls.
 type noopOutlet struct{ Outlet }
 
-func (noopOutlet) Holds(bool) {}
-func (noopOutlet) Write(bool) {}
+func (noopOutlet) Holds(bool)       {}
+func (noopOutlet) SendFirst(uint64) {}
+func (noopOutlet) Write(bool)       {}
 
 var kinds = Kinds()
 

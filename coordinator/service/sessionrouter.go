@@ -98,6 +98,7 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 		a.reject(c, e)
 		return
 	}
+	c.Stream.Out.SendFirst(c.ID) // Clients count no acknowledgement before this response.
 	a.reads.runAfterCatchUp(c, func() {
 		m := a.machine()
 		s := m.Sessions().Get(id)
@@ -207,11 +208,13 @@ func (a *sessionRouter) keepAlive(c *Call, q *api.KeepAliveRequest) {
 // forwardKeepAlive passes one keep-alive to the cell.
 func (a *sessionRouter) forwardKeepAlive(c *Call, k *api.KeepAlive) {
 	id := sessions.ID(k.GetSession())
-	if c.Stream != nil {
-		a.attach(c.Stream, id)
+	isNewHere := c.Stream != nil && a.streams[id] != c.Stream && a.attach(c.Stream, id) == nil
+	hasReconnected := isNewHere && a.machine().Sessions().Get(id) != nil
+	if hasReconnected { // The session may be near its deadline.
+		c.Stream.Out.SendFirst(NextAcknowledgement)
 	}
 	a.cell.RecordKeepAlive(id, k.GetNumber())
-	if c.Stream == nil {
+	if c.Stream == nil || hasReconnected {
 		a.cell.ExpediteKeepAlives()
 	}
 }

@@ -29,7 +29,8 @@ const (
 	BadGateway      // open connections are closed, and new connections get HTTP status 502
 )
 
-const defaultBytesPerSecond = 40 << 10
+// DefaultBytesPerSecond is the default of [Config.BytesPerSecond].
+const DefaultBytesPerSecond = 40 << 10
 
 // badGatewayResponse has a JSON body, as the errors of API gateways do.
 const badGatewayResponse = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: 25\r\n\r\n" +
@@ -43,7 +44,7 @@ type Config struct {
 	IdleLimit    time.Duration               // if positive, a connection that was idle for longer stalls
 	NeverStall   string                      // if not empty, IdleLimit and StallConns spare a connection that carried this text
 
-	BytesPerSecond int // the rate of the mode Throttle; by default 40 KiB
+	BytesPerSecond int // the rate of the mode Throttle
 }
 
 // RoundRobin returns a [Config.Backend] that uses the backends in turn, without health checks.
@@ -218,7 +219,7 @@ func (p *Proxy) forward(c *conn, from, to net.Conn, delayNanos *atomic.Int64) {
 		case Drop, Stall:
 			return
 		case Throttle:
-			time.Sleep(time.Duration(len(data)) * time.Second / time.Duration(cmp.Or(p.cfg.BytesPerSecond, defaultBytesPerSecond)))
+			time.Sleep(time.Duration(len(data)) * time.Second / time.Duration(cmp.Or(p.cfg.BytesPerSecond, DefaultBytesPerSecond)))
 		}
 		p.forwardedBytes.Add(int64(len(data)))
 		_, _ = to.Write(data) // The other direction notices a broken connection.

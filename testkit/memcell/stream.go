@@ -104,6 +104,7 @@ func (o directOutlet) End(e *api.Error)     { o(&api.Response{Error: e}) }
 func (directOutlet) Write(bool)             {}
 func (directOutlet) Room(int) bool          { return true }
 func (directOutlet) Unwritten() int         { return 0 }
+func (directOutlet) SendFirst(uint64)       {}
 func (directOutlet) Holds(bool)             {}
 
 // anonymousCaller is a caller without a credential.

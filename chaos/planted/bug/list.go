@@ -178,6 +178,7 @@ const (
 	ProgressTooSoon
 	FragmentsMixed
 	OldStreamAttached
+	ReadsDelayRenewal
 	StaleNodeTrustsLeader
 	MemberChangeHeld
 
@@ -385,6 +386,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ProgressTooSoon:       {"progress-too-soon", "a client of etcd is told that it has all changes while a watch is behind"},
 	FragmentsMixed:        {"fragments-mixed", "other responses come between the fragments of a revision, where clients of etcd drop them"},
 	OldStreamAttached:     {"old-stream-attached", "a late message on an abandoned stream moves the session back to that stream"},
+	ReadsDelayRenewal:     {"reads-delay-renewal", "after a reconnect, large results leave ahead of the session's renewal"},
 	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
 	MemberChangeHeld:      {"member-change-held", "a node that is out of sync holds a membership change, which no client may resend"},
 

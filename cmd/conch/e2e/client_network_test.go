@@ -42,6 +42,7 @@ var clientFaults = []clientFault{
 	{"large value on slow link", true, false, sendsLargeValueOnce},
 	{"large reads on slow link", true, false, keepsLockDuringLargeReads},
 	{"large watch on slow link", false, false, keepsLockDuringLargeWatch},
+	{"large event after outage", false, false, renewsAheadOfLargeEvent},
 }
 
 // TestClientsSurviveNetworkFaults gives each client each fault. The four clients run at the same time, on proxies of their own.
@@ -293,5 +294,28 @@ func keepsLockDuringLargeWatch(t *testing.T, f *faultedClient) {
 	f.eachProxy(func(proxy *faultproxy.Proxy) { forwarded += proxy.ForwardedBytes() })
 	if forwarded < slowValues*slowValueBytes/2 {
 		t.Errorf("the watch received %d bytes, want enough to fill the link", forwarded)
+	}
+}
+
+// renewsAheadOfLargeEvent lets a holder reconnect with 4.5 s left, and miss an event that takes 5 s on the new connection.
+func renewsAheadOfLargeEvent(t *testing.T, f *faultedClient) {
+	const outage, transfer = 4500 * time.Millisecond, 5 * time.Second
+	const size = int64(transfer/time.Second) * faultproxy.DefaultBytesPerSecond
+	f.mustCall(t, "watcher", driverCall{"do": "watch", "key": f.name + "/large"}, "started")
+	_, err := f.waitForValues("watcher", "connected")
+	must(t, err)
+	outageEnd := time.After(outage)
+	f.hold(t, sdk.DefaultTTL)
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Disconnect) })
+	_, err = f.operator.Put(t.Context(), f.name+"/large", bytes.Repeat([]byte{'x'}, int(size)))
+	must(t, err)
+	f.bad.SetMode(faultproxy.Throttle)
+	f.badPicks.Store(1 << 30)
+	<-outageEnd
+	f.eachProxy(func(proxy *faultproxy.Proxy) { proxy.SetMode(faultproxy.Forward) })
+	defer time.AfterFunc(transfer, func() { f.bad.SetMode(faultproxy.Forward) }).Stop() // A client may have begun the transfer again.
+	f.mustKeep(t, "held", sdk.DefaultTTL)
+	if forwarded := f.bad.ForwardedBytes(); forwarded < size {
+		t.Errorf("the client received %d bytes after the outage, want the event's %d", forwarded, size)
 	}
 }

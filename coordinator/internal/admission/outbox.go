@@ -3,6 +3,7 @@ package admission
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/apierror"
@@ -37,16 +38,17 @@ type Outbox struct {
 	wake     chan struct{} // has an element when there is something to write
 
 	mu                sync.Mutex
-	tenant            string         // the tenant to which counted is charged
-	budgetedBytes     int            // bytes that are counted in budget
-	urgent, data      responseQueue  // data is empty before PrioritizeSessions
-	queuedEvents      map[uint64]int // the number of each watch's responses in data; nil before PrioritizeSessions
-	dataWasPassed     bool           // the last frame had nothing from data, although data was waiting
-	bytes             int            // total size of the responses that are queued or being written
-	bytesBeingWritten int            // the part of bytes that is being written
-	ended             *api.Error     // why the stream ends; nil while responses can be added
-	overflowed        bool           // the stream ended because the client did not read
-	watchesPaused     bool           // HasSpace has returned false, and Written has not reported free space since
+	tenant            string              // the tenant to which counted is charged
+	budgetedBytes     int                 // bytes that are counted in budget
+	urgent, data      responseQueue       // data is empty before PrioritizeSessions
+	queuedEvents      map[uint64]int      // the number of each watch's responses in data; nil before PrioritizeSessions
+	dataWasPassed     bool                // the last frame had nothing from data, although data was waiting
+	awaited           map[uint64]struct{} // the IDs of SendFirst that have no response yet; not nil while its timer runs
+	bytes             int                 // total size of the responses that are queued or being written
+	bytesBeingWritten int                 // the part of bytes that is being written
+	ended             *api.Error          // why the stream ends; nil while responses can be added
+	overflowed        bool                // the stream ended because the client did not read
+	watchesPaused     bool                // HasSpace has returned false, and Written has not reported free space since
 }
 
 // NewOutbox returns an outbox for up to limit bytes, which it charges to the tenant that tenantOf names.
@@ -61,6 +63,32 @@ func (o *Outbox) PrioritizeSessions() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.queuedEvents = map[uint64]int{}
+}
+
+// maxDataWait limits [Outbox.SendFirst], because a keep-alive may be lost.
+const maxDataWait = time.Second
+
+// SendFirst holds data back until the response with the given ID was added, unless the queue fits into one small frame. The ID
+// [service.NextAcknowledgement] stands for an Alive or SessionEnded event. A client that has reconnected may be near its deadline, and
+// repeats its reads and watches at once. Nothing can overtake a result that is being written.
+func (o *Outbox) SendFirst(id uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.awaited == nil {
+		o.awaited = map[uint64]struct{}{}
+		time.AfterFunc(maxDataWait, func() {
+			o.mu.Lock()
+			o.awaited = nil
+			o.mu.Unlock()
+			o.Signal()
+		})
+	}
+	o.awaited[id] = struct{}{}
+}
+
+// holdsDataBackLocked reports whether data waits for [Outbox.SendFirst]. The wait must not cause an overflow.
+func (o *Outbox) holdsDataBackLocked() bool {
+	return len(o.awaited) > 0 && o.ended == nil && o.bytes > targetDataFrameBytes && o.bytes+MaxResponse <= o.limit && !o.budget.isFull()
 }
 
 // maxUrgentResultBytes is the size up to which the result of a read does not wait behind data. Clients probe a node with such reads.
@@ -134,6 +162,9 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 	} else {
 		o.urgent.push(r, size)
 	}
+	if r.Id != 0 || r.GetAlive() != nil || r.GetSessionEnded() != nil {
+		delete(o.awaited, r.Id)
+	}
 	o.bytes += size
 	o.updateBudgetLocked()
 	return false
@@ -182,6 +213,11 @@ func (o *Outbox) Close() {
 func (o *Outbox) Take(into []*api.Response) (list []*api.Response, ended *api.Error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.holdsDataBackLocked() {
+		list, o.bytesBeingWritten = o.urgent.take(into, 0, targetFrameBytes)
+		o.dataWasPassed = false
+		return list, nil
+	}
 	list, size := into, 0
 	if !o.dataWasPassed || len(o.data.responses) == 0 { // Otherwise a busy link would never carry a large response.
 		list, size = o.urgent.take(list, size, targetFrameBytes)

@@ -3,10 +3,13 @@ package admission
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/service"
+	"github.com/conch-lock/conch/testkit/bubble"
 )
 
 // TestExhaustedResponseBudgetDisconnectsClientsWithLargeQueues checks that a client may have only a small queue once the budget is
@@ -96,5 +99,67 @@ func TestLargeResponseLeavesAlthoughSmallOnesKeepComing(t *testing.T) {
 	}
 	if !slices.Contains(sent, large) {
 		t.Errorf("two frames have %d small responses, want the large response too", len(sent))
+	}
+}
+
+func TestLargeResultWaitsForAttachAndRenewal(t *testing.T) {
+	alive := &api.Response{Result: &api.Response_Alive{Alive: &api.Alive{}}}
+	claim := &api.Response{Result: &api.Response_Claim{Claim: &api.ClaimEvent{}}}
+	attached := &api.Response{Id: 2, Result: &api.Response_AttachSession{AttachSession: &api.AttachSessionResponse{}}}
+	notAttached := &api.Response{Id: 2, Error: &api.Error{Code: api.Code_SESSION_NOT_FOUND}}
+	ended := &api.Response{Result: &api.Response_SessionEnded{SessionEnded: &api.SessionEnded{}}}
+	const step = time.Millisecond
+	for name, test := range map[string]struct {
+		size  int
+		later []*api.Response // one at each step; nil ends the stream
+		wait  time.Duration   // until the result leaves
+	}{
+		"attached first":    {1 << 20, []*api.Response{attached, claim, alive}, 3 * step},
+		"renewed first":     {1 << 20, []*api.Response{alive, attached}, 2 * step},
+		"attach rejected":   {1 << 20, []*api.Response{alive, notAttached}, 2 * step},
+		"keep-alive lost":   {1 << 20, []*api.Response{attached}, maxDataWait},
+		"stream ended":      {1 << 20, []*api.Response{nil}, step},
+		"session ended":     {1 << 20, []*api.Response{ended, notAttached}, 2 * step},
+		"queue nearly full": {2 << 20, nil, 0},
+		"small result":      {100 << 10, nil, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				o := NewOutbox(2<<20+MaxResponse, new(ResponseBudget), func() string { return "me" })
+				o.PrioritizeSessions()
+				o.SendFirst(service.NextAcknowledgement)
+				o.SendFirst(attached.Id)
+				value := &api.KeyValue{Value: make([]byte, test.size)}
+				result := &api.Response{Id: 1, Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{value}}}}
+				o.Add(result)
+				go func() {
+					for _, r := range test.later {
+						time.Sleep(step)
+						if r == nil {
+							o.End(&api.Error{Code: api.Code_UNAVAILABLE})
+						} else {
+							o.Add(r)
+							o.Signal()
+						}
+					}
+				}()
+				began := time.Now()
+				var sent []*api.Response
+				for !slices.Contains(sent, result) {
+					frame, _ := o.Take(nil)
+					o.Written()
+					sent = append(sent, frame...)
+					if len(frame) == 0 {
+						<-o.Ready()
+					}
+				}
+				if waited := time.Since(began); waited != test.wait {
+					t.Errorf("the result left after %v, want %v", waited, test.wait)
+				}
+				if i := slices.Index(sent, result); test.wait > step && i != len(test.later) {
+					t.Errorf("the result left behind %d responses, want all %d", i, len(test.later))
+				}
+			})
+		})
 	}
 }
