@@ -35,6 +35,7 @@ var All = []Release{
 	{Commit: "ea0f3651", Level: 6, Version: "1.5.0"},
 	{Commit: "cc37517d", Level: 6, Version: "1.6.0"},
 	{Commit: "c842b2f0", Level: 7, Version: "1.7.0"},
+	{Commit: "f53facb1", Level: 7, Version: "1.8.0"},
 }
 
 // Since returns the release with a version and all later releases. It panics if no release has the version.
