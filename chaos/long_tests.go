@@ -83,7 +83,7 @@ func runFailover(args []string) int {
 			pkg: "./cmd/conch/e2e", count: countFailover,
 			args: []string{"-parallel", "2", "-skip", "^(TestClusterKeepsLocksAndRecoversWhenDisksFillUp|TestMultiCellCluster.*)$"},
 			env: []string{
-				"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.Full.Setting(),
+				"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.Failover.Setting(),
 				"GORACE=atexit_sleep_ms=0", // By default, each command's supervisor sleeps for 1 s at its exit, while the lock is held.
 			},
 		}

@@ -16,7 +16,7 @@ import (
 // TestSimulationMatchesReleasedStateMachines checks that the released state machines match the current state machine in whole runs, and
 // that a changed reply is detected.
 func TestSimulationMatchesReleasedStateMachines(t *testing.T) {
-	tier.Require(t, tier.Release, "it builds the simulation twice with the released state machines")
+	tier.Require(t, tier.Upgrades, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t, released.All)
 	out, err := simulate(t, source)
 	matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out)

@@ -45,7 +45,7 @@ func TestExampleScriptsSucceed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "terraform" {
-				tier.Require(t, tier.Release, "runs OpenTofu")
+				tier.Require(t, tier.SQL, "runs OpenTofu")
 				programs.Require(t, "tofu")
 			}
 			if name == "fencedjob" {

@@ -22,7 +22,7 @@ import (
 // TestARM64ClusterKeepsLockAndKeyAcrossRestart runs the ARM64 binary of a release under QEMU: a cluster of three nodes keeps a
 // lock and a key when it is killed and restarted. The Go client takes the lock, because QEMU cannot run the supervisor of conch lock.
 func TestARM64ClusterKeepsLockAndKeyAcrossRestart(t *testing.T) {
-	tier.Require(t, tier.Release, "builds for another architecture")
+	tier.Require(t, tier.Packaging, "builds for another architecture")
 	qemu := programs.Path(t, "qemu-aarch64")
 	built, err := buildBinary(target{"linux", "arm64"}, t.TempDir(), testVersion)
 	must(t, err)

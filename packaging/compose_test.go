@@ -39,7 +39,7 @@ type composeService struct {
 // composeServices returns the services of the Compose file by name, after Compose has validated the file.
 func composeServices(t *testing.T) map[string]composeService {
 	t.Helper()
-	tier.Require(t, tier.Release, "needs Docker Compose")
+	tier.Require(t, tier.Packaging, "needs Docker Compose")
 	command := "docker compose"
 	if exec.Command("docker", "compose", "version").Run() != nil {
 		programs.Require(t, "docker-compose")

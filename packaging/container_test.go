@@ -73,7 +73,7 @@ type machine struct {
 // bootMachines boots machines with the addresses 10.0.0.1, 10.0.0.2 and so on, in a network that has no other hosts.
 func bootMachines(t *testing.T, count int) []*machine {
 	t.Helper()
-	tier.Require(t, tier.Release, "boots containers")
+	tier.Require(t, tier.Containers, "boots containers")
 	programs.Require(t, "debootstrap", "systemd-nspawn", "ip", "nsenter")
 	cgroups := strings.TrimSpace(runBash(t, ".", "findmnt --noheadings --first-only --types cgroup2 --output TARGET || true"))
 	if cgroups == "" {

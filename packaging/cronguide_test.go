@@ -16,7 +16,7 @@ case $1 in -l) cat /var/spool/root ;; -r) rm /var/spool/root ;; *) exit 2 ;; esa
 
 // TestGuideMovesExistingCrontabs follows "Move an existing crontab" on three machines with the Debian package.
 func TestGuideMovesExistingCrontabs(t *testing.T) {
-	tier.Require(t, tier.Release, "boots containers")
+	tier.Require(t, tier.Containers, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	machines := bootMachines(t, 3)
 	installCluster(t, machines)

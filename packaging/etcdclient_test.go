@@ -27,7 +27,7 @@ func main() { println(clientv3.OpGet("key").IsGet(), sdk.ErrInvalid.Error()) }
 // TestSDKBuildsWithOlderEtcdClientAfterDocumentedFix adds the SDK to a program that has an older etcd client, and applies each documented
 // fix.
 func TestSDKBuildsWithOlderEtcdClientAfterDocumentedFix(t *testing.T) {
-	tier.Require(t, tier.Full, "downloads and compiles three versions of etcd's client")
+	tier.Require(t, tier.Packaging, "downloads and compiles three versions of etcd's client")
 	checkout, err := filepath.Abs("..")
 	must(t, err)
 	for _, client := range []string{"v3.5.37", "v3.6.18"} {

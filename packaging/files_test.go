@@ -55,7 +55,7 @@ func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 
 // TestNodeUnitPassesSystemdSecurityCheck checks that systemd-analyze rates the exposure of the node's unit as low.
 func TestNodeUnitPassesSystemdSecurityCheck(t *testing.T) {
-	tier.Require(t, tier.Release, "runs systemd-analyze")
+	tier.Require(t, tier.Packaging, "runs systemd-analyze")
 	analyze := programs.Path(t, "systemd-analyze")
 	out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput()
 	if err != nil {

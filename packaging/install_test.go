@@ -19,7 +19,7 @@ import (
 // TestDebianPackageInstallsRunsAndUninstalls installs the Debian package into a root of its own, runs the node as the
 // unit does, and removes the package.
 func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
-	tier.Require(t, tier.Release, "runs dpkg")
+	tier.Require(t, tier.Packaging, "runs dpkg")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg", "openssl")
 	root := scratchRoot(t)

@@ -21,7 +21,7 @@ const (
 
 // TestJoinCreatesRepairsAndRestoresPackagedCluster runs conch init and conch join under systemd. Each step builds on the steps before it.
 func TestJoinCreatesRepairsAndRestoresPackagedCluster(t *testing.T) {
-	tier.Require(t, tier.Full, "boots containers")
+	tier.Require(t, tier.Containers, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	machines, work := bootMachines(t, 4), t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)

@@ -48,7 +48,7 @@ while (!existsSync("stop")) {
 // TestEveryInstallMethodKeepsLockExclusiveAcrossFailover installs Conch in every documented way, in an empty directory
 // outside the checkout, and runs the main job with the installation. The installations from a git URL use the last commit.
 func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
-	tier.Require(t, tier.Release, "builds a release, and installs from a clone of the repository")
+	tier.Require(t, tier.Packaging, "builds a release, and installs from a clone of the repository")
 	release, repository := buildTestRelease(t), "file://"+bareClone(t)
 	const (
 		pip = "python3 -m venv env; env/bin/pip install --quiet --disable-pip-version-check "
@@ -88,7 +88,7 @@ func TestEveryInstallMethodKeepsLockExclusiveAcrossFailover(t *testing.T) {
 	} {
 		t.Run(way.name, func(t *testing.T) {
 			if way.needs == "go" {
-				tier.Require(t, tier.Full, "compiles Conch with an empty module cache")
+				tier.Require(t, tier.Packaging, "compiles Conch with an empty module cache")
 			} else {
 				programs.Require(t, way.needs)
 			}

@@ -75,7 +75,7 @@ func bareClone(t *testing.T) string {
 
 // TestGoGetWorksFromPrivateRepositoryAsDocumented runs the documented commands that import Conch from a private copy of the repository.
 func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
-	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
+	tier.Require(t, tier.Packaging, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
 	lines := exampleByReason(t, "docs/go-client.md", "needs the address of your copy")
@@ -119,7 +119,7 @@ cp go.mod first.mod; cp go.sum first.sum
 
 // TestGocronModuleRequiresCurrentSDK checks that users of sdk/gocron alone get the fixes of this version.
 func TestGocronModuleRequiresCurrentSDK(t *testing.T) {
-	tier.Require(t, tier.Release, "the requirement is raised before a release")
+	tier.Require(t, tier.Packaging, "the requirement is raised before a release")
 	required, err := gocronRequirement("..")
 	must(t, err)
 	changed := runBash(t, "..", `set -o pipefail

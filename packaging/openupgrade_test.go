@@ -33,7 +33,7 @@ var upgradeSteps = []string{
 // TestPackageUpgradeOfOpenClusterKeepsLocks upgrades a cluster that has no TLS and no authentication, while a client on a fourth
 // machine holds a lock.
 func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
-	tier.Require(t, tier.Release, "boots containers")
+	tier.Require(t, tier.Containers, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	work := t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
@@ -77,7 +77,7 @@ cacert = "/srv/certs/nodes-ca.pem"
 
 // TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication repeats the upgrade while the old process keeps running.
 func TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication(t *testing.T) {
-	tier.Require(t, tier.Full, "boots a container")
+	tier.Require(t, tier.Containers, "boots a container")
 	testenv.RequireRoot(t, "it boots a container")
 	m, work := bootMachines(t, 1)[0], t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)

@@ -14,7 +14,7 @@ import (
 
 // TestMavenBundleHasChecksumsAndSignatures verifies the bundle with other programs than those that built it.
 func TestMavenBundleHasChecksumsAndSignatures(t *testing.T) {
-	tier.Require(t, tier.Release, "runs gpg")
+	tier.Require(t, tier.Packaging, "runs gpg")
 	release := buildTestRelease(t)
 	programs.Require(t, "gpg", "python3")
 	runBash(t, t.TempDir(), `
@@ -71,7 +71,7 @@ func TestPOMsHaveElementsThatMavenCentralRequires(t *testing.T) {
 }
 
 func TestPackagesPassChecksOfPublishingTools(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the publishing tools")
+	tier.Require(t, tier.Packaging, "runs the publishing tools")
 	for program, script := range map[string]string{
 		"twine": `twine check --strict "$RELEASE"/conch_client-*`,
 		"npm":   `npm publish --dry-run --offline "$RELEASE"/conch-client-*.tgz`,

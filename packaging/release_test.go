@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 
 func buildTestRelease(t *testing.T) string {
 	t.Helper()
-	tier.Require(t, tier.Release, "builds a release")
+	tier.Require(t, tier.Packaging, "builds a release")
 	if runtime.GOOS != "linux" {
 		t.Skip("the packages are for Linux")
 	}
@@ -201,7 +201,7 @@ func unpackArchive(t *testing.T) string {
 
 // TestHomebrewFormulaHasArchiveChecksum checks that the Homebrew formula has the checksum and the URL of the archive.
 func TestHomebrewFormulaHasArchiveChecksum(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Ruby")
+	tier.Require(t, tier.Packaging, "runs Ruby")
 	dir := buildTestRelease(t)
 	text, err := os.ReadFile(filepath.Join(dir, "conch.rb"))
 	must(t, err)

@@ -25,7 +25,7 @@ note "end";
 
 // TestStopOfSystemdServiceSignalsCommandOnce runs conch in services of a real systemd, which the end-to-end tests only imitate.
 func TestStopOfSystemdServiceSignalsCommandOnce(t *testing.T) {
-	tier.Require(t, tier.Release, "boots a container")
+	tier.Require(t, tier.Containers, "boots a container")
 	testenv.RequireRoot(t, "it boots a container")
 	m := bootMachines(t, 1)[0]
 	runBash(t, "..", `go build -o "$ROOT/usr/bin/conch" ./cmd/conch`, "ROOT="+m.root)

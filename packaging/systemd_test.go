@@ -44,7 +44,7 @@ const remoteMount = "/shared/remote /mnt/remote none bind,_netdev,x-systemd.requ
 // TestSystemdUnitsHandleRebootCrashUpgradeAndPurge installs the Debian package on three machines with systemd, and follows the
 // cluster through its life. Each step builds on the steps before it.
 func TestSystemdUnitsHandleRebootCrashUpgradeAndPurge(t *testing.T) {
-	tier.Require(t, tier.Release, "boots containers")
+	tier.Require(t, tier.Containers, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	machines := bootMachines(t, 3)
 	leader, standby, worker := machines[0], machines[1], machines[2]

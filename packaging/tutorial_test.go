@@ -25,7 +25,7 @@ const tutorialTimeout = 150 * time.Second
 // TestTutorialCommandsWorkAsPrinted runs the commands of the tutorial as they are printed, as an ordinary user on three machines
 // with systemd and sudo. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
 func TestTutorialCommandsWorkAsPrinted(t *testing.T) {
-	tier.Require(t, tier.Full, "boots containers, and waits for a job that is due every minute")
+	tier.Require(t, tier.Containers, "boots containers, and waits for a job that is due every minute")
 	testenv.RequireRoot(t, "it boots containers")
 	r := &reader{machines: bootMachines(t, 3)}
 	prepareTutorialMachines(t, r.machines)

@@ -18,7 +18,7 @@ import (
 // TestPackageUpgradeKeepsSettingsAndData installs this release over the package of the previous one, whose node runs with settings
 // and data of its own. No question is asked, although the user has changed conch.toml.
 func TestPackageUpgradeKeepsSettingsAndData(t *testing.T) {
-	tier.Require(t, tier.Release, "builds a release")
+	tier.Require(t, tier.Packaging, "builds a release")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg")
 	root := scratchRoot(t)

@@ -25,7 +25,7 @@ import (
 // These tests run the commands of the release workflow on the files of a release, against servers on loopback.
 
 func TestWorkflowPublishesImageAndChartThatUsesIt(t *testing.T) {
-	tier.Require(t, tier.Release, "runs skopeo")
+	tier.Require(t, tier.Packaging, "runs skopeo")
 	w := newWorkflowRun(t)
 	programs.Require(t, "skopeo", "helm", "jq")
 	store := registry.New(registry.Logger(log.New(io.Discard, "", 0)))

@@ -69,7 +69,7 @@ func withDelayedCell(t *testing.T, test func(t *testing.T, f *fakeCell, c *Clien
 // rejects a command because the session has too many stored responses.
 func TestBurstOfRequestsStaysWithinStoredResponseLimit(t *testing.T) {
 	n := manyCommands
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Clients) {
 		n = 50_000
 	}
 	for name, opts := range map[string][]LockOption{"plain": nil, "background release": {BackgroundRelease()}} {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestConchViaEtcdAndZooKeeperAPIsPassesConformanceSuite(t *testing.T) {
-	tier.Require(t, tier.Full, "starts two clusters, and waits longer than their session TTLs")
+	tier.Require(t, tier.ThirdParty, "starts two clusters, and waits longer than their session TTLs")
 	for _, sys := range []system.System{compat.Etcd(conch.System{}), compat.ZooKeeper(conch.System{})} {
 		t.Run(sys.Name(), func(t *testing.T) { systemtest.Run(t, sys) })
 	}

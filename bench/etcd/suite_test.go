@@ -9,6 +9,6 @@ import (
 )
 
 func TestEtcdBenchmarkDriverPassesConformanceSuite(t *testing.T) {
-	tier.Require(t, tier.Full, "builds and starts etcd servers")
+	tier.Require(t, tier.ThirdParty, "builds and starts etcd servers")
 	systemtest.Run(t, &etcd.System{})
 }

@@ -9,6 +9,6 @@ import (
 )
 
 func TestRedisBenchmarkDriverPassesConformanceSuite(t *testing.T) {
-	tier.Require(t, tier.Full, "starts a Redis server")
+	tier.Require(t, tier.ThirdParty, "starts a Redis server")
 	systemtest.Run(t, &redis.System{})
 }

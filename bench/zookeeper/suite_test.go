@@ -9,6 +9,6 @@ import (
 )
 
 func TestZooKeeperBenchmarkDriverPassesConformanceSuite(t *testing.T) {
-	tier.Require(t, tier.Full, "starts ZooKeeper servers")
+	tier.Require(t, tier.ThirdParty, "starts ZooKeeper servers")
 	systemtest.Run(t, &zookeeper.System{})
 }

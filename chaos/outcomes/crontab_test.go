@@ -46,7 +46,7 @@ var holderFaults = map[string]func(m *crontabMachine) (end func()){
 // TestNamedCrontabOutlivesItsHolder breaks the holder of a crontab at a due time, in the middle of a deploy. No line may run twice. An
 // unchanged line may lack that run only if its job reports a failure, and every line must run at the next due time.
 func TestNamedCrontabOutlivesItsHolder(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for three due times")
+	tier.Require(t, tier.Rules, "it waits for three due times")
 	testenv.RequireSpareCPU(t, "the standby must take over within the grace time")
 	bed := &testbed{env: append(os.Environ(), "TZ=UTC")}
 	var err error

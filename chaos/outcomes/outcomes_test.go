@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestWorkGetsDoneOrSomebodyIsTold(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for about five minutes")
+	tier.Require(t, tier.Rules, "it waits for about five minutes")
 	testenv.RequireSpareCPU(t, "a node that stalls does not count crashes")
 	bed := startTestbed(t)
 	var rows sync.WaitGroup // The rows mostly wait, so they do not use t.Parallel, which would run only a few at a time.

@@ -22,16 +22,16 @@ func Command(args []string) int {
 	seeds := f.Int("seeds", 300, "how many seeds of the simulation a bug may survive")
 	first := f.Bool("first", false, "stop at the first test that finds each bug")
 	simulationOnly := f.Bool("simulation", false, "run only the simulation")
-	in := tier.Full
+	in := tier.Nodes
 	f.Func("tier", "run only the tests of a `tier`, quick or ci, to count the bugs that it finds by itself", func(name string) (err error) {
 		in, err = tier.Parse(name)
-		if in == tier.Release {
+		if in.IsSuite() {
 			return errors.New("must be quick or ci")
 		}
 		return err
 	})
 	_ = f.Parse(args) // Parse exits on an error.
-	if *simulationOnly && in != tier.Full {
+	if *simulationOnly && in != tier.Nodes {
 		fmt.Fprintln(os.Stderr, "chaos planted: -simulation cannot be combined with -tier")
 		return 2
 	}

@@ -63,7 +63,7 @@ func (r *runner) buildTestLayer(p *goPackage) (*layer, error) {
 		program: filepath.Join(r.binDir, strings.ReplaceAll(p.relativePath(), "/", "-")+".test"),
 		timeout: 10 * time.Minute,
 		args:    []string{"-test.failfast", "-test.timeout", "5m"},
-		tier:    min(r.tier, tier.CI), // The tests of longer tiers do not fit into the timeout.
+		tier:    tier.CI, // The tests of longer tiers do not fit into the timeout.
 	}
 	if p.testsImport("pgregory.net/rapid") {
 		l.args = append(l.args, "-rapid.seed", "1", "-rapid.nofailfile", "-rapid.shrinktime", "1s")

@@ -95,7 +95,7 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/placementsim"))
 	}
 	simulation := packageAt(r.packages, "chaos/sim")
-	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Full
+	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Nodes
 	if simulated && !searches { // The simulation's tests run some seeds, which find the most bugs.
 		others = slices.Insert(slices.DeleteFunc(others, func(p *goPackage) bool { return p == simulation }), 0, simulation)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestNodesRecoverFromProxyFaults(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for the timeouts of real processes")
+	tier.Require(t, tier.Nodes, "waits for the timeouts of real processes")
 	testenv.RequireRoot(t, "creates network namespaces")
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 
 // TestShortChaosRunFindsNoViolations injects faults into three nodes for a few seconds. As root it also breaks their network.
 func TestShortChaosRunFindsNoViolations(t *testing.T) {
-	tier.Require(t, tier.Release, "saturates the CPU with real processes")
+	tier.Require(t, tier.Nodes, "saturates the CPU with real processes")
 	testenv.RequireIdle(t, "its clients have TTLs of a few seconds")
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {
@@ -38,7 +38,7 @@ func TestShortChaosRunFindsNoViolations(t *testing.T) {
 // TestShortChaosRunWithFailingSyncsFindsNoViolations is TestShortChaosRunFindsNoViolations with a binary in which a sync of the log can
 // fail.
 func TestShortChaosRunWithFailingSyncsFindsNoViolations(t *testing.T) {
-	tier.Require(t, tier.Full, "builds a variant of conch")
+	tier.Require(t, tier.Nodes, "builds a variant of conch")
 	testenv.RequireIdle(t, "its clients have TTLs of a few seconds")
 	testcache.Disable()
 	t.Setenv(cluster.BinaryVariable, "") // Without a binary, the run builds the variant.

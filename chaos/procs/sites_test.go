@@ -29,7 +29,7 @@ func parseFlags(t *testing.T, line string) config {
 
 // TestLargeWritesFromDistantSitesCauseNoViolations makes one large write from each site, on the worst links that Conch supports.
 func TestLargeWritesFromDistantSitesCauseNoViolations(t *testing.T) {
-	tier.Require(t, tier.Full, "runs real processes for a minute")
+	tier.Require(t, tier.Nodes, "runs real processes for a minute")
 	wan.Require(t)
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {

@@ -26,7 +26,7 @@ func TestJavaAPIIsCompatibleWithNewestRelease(t *testing.T) {
 	for _, module := range []string{"client", "shedlock", "spring-integration"} {
 		t.Run(module, func(t *testing.T) {
 			if module != "client" {
-				tier.Require(t, tier.Release, "it needs make java-all")
+				tier.Require(t, tier.Java, "it needs make java-all")
 				_, err := os.Stat(moduleJar(today, module))
 				skipWithoutJava(t, err)
 			}

@@ -69,7 +69,7 @@ func Newest() Release { return All[len(All)-1] }
 func (r Release) SkipInCIUnlessNewest(t testing.TB) {
 	t.Helper()
 	if r != Newest() {
-		tier.Require(t, tier.Release, "CI compares only with the latest release")
+		tier.Require(t, tier.Upgrades, "CI compares only with the latest release")
 	}
 }
 

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestAllClientsFollowTheRules(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for about four minutes")
+	tier.Require(t, tier.Rules, "it waits for about four minutes")
 	testenv.RequireIdle(t, "the clients have the default TTL and timeouts")
 	runRows(t, matrix)
 }

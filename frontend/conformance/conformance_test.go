@@ -107,7 +107,7 @@ func TestConcurrentLoginsOfOneIdentityShareOneAccessToken(t *testing.T) {
 		for _, size := range []int{2 * rbac.MaxLogins, 1000} {
 			t.Run(fmt.Sprint(size), func(t *testing.T) {
 				if size == 1000 {
-					tier.Require(t, tier.Release, "it opens 1,000 connections for each frontend")
+					tier.Require(t, tier.Compat, "it opens 1,000 connections for each frontend")
 				}
 				identity := fmt.Sprint("pool", size)
 				n.Grant(identity, "admin", "")

@@ -17,7 +17,7 @@ import (
 
 // The process of a node is paused while clients send writes. Some clients give up and disconnect.
 func TestWriteIsDroppedIfClientDisconnectsWhileNodeIsPaused(t *testing.T) {
-	tier.Require(t, tier.Release, "it builds the binary")
+	tier.Require(t, tier.Compat, "it builds the binary")
 	t.Parallel()
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	requireNoError(t, "build", err)

@@ -68,7 +68,7 @@ func forSeeds(t *testing.T, count uint64, test func(seed uint64, r *rand.Rand)) 
 
 // startBoth starts a Conch node and a redis-server, and returns functions that connect to them.
 func startBoth(t *testing.T) (conch, redis func() *rawClient) {
-	tier.Require(t, tier.Release, "compares thousands of random inputs with redis-server")
+	tier.Require(t, tier.Compat, "compares thousands of random inputs with redis-server")
 	programs.Require(t, "redis-server")
 	node := startNode(t)
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket must be short

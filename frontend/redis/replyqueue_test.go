@@ -97,7 +97,7 @@ func TestPipelineLargerThanReplyBufferSucceedsIfClientKeepsReading(t *testing.T)
 }
 
 func TestSlowlySentPipelineGetsAllRepliesDespiteWriteTimeout(t *testing.T) {
-	tier.Require(t, tier.Release, "it writes for longer than the write timeout")
+	tier.Require(t, tier.Compat, "it writes for longer than the write timeout")
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		conn := dialRedis(t, startNode(t)).Conn

@@ -142,7 +142,7 @@ func TestConnectionMayHaveMoreWatchesThanNativeAPIAllows(t *testing.T) {
 // TestWatchBeyondLimitClosesConnection checks that a watch beyond the limit closes the connection without a response, and that the
 // session survives.
 func TestWatchBeyondLimitClosesConnection(t *testing.T) {
-	tier.Require(t, tier.Release, "sets 250,000 watches")
+	tier.Require(t, tier.Compat, "sets 250,000 watches")
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		n := startNode(t)

@@ -80,7 +80,7 @@ func TestDueTimesMatchThoseOfDebianCron(t *testing.T) {
 
 // TestDueTimesMatchThoseOfSystemdTimers gets a second opinion over several years. It uses UTC, because systemd skips the times in a gap.
 func TestDueTimesMatchThoseOfSystemdTimers(t *testing.T) {
-	tier.Require(t, tier.Release, "it needs systemd")
+	tier.Require(t, tier.Jobs, "it needs systemd")
 	programs.Require(t, "systemd-analyze")
 	for expression, calendar := range map[string]string{
 		"30 2 * * 1-5":       "Mon..Fri 02:30",

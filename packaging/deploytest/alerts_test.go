@@ -57,7 +57,7 @@ func alertTestFiles(t *testing.T) []string {
 
 // TestAlertsPassPromtoolUnitTests runs the unit tests of the alerts with Prometheus.
 func TestAlertsPassPromtoolUnitTests(t *testing.T) {
-	tier.Require(t, tier.Release, "runs promtool")
+	tier.Require(t, tier.Packaging, "runs promtool")
 	programs.Require(t, "promtool")
 	dir := t.TempDir()
 	copyFile(t, alertsFile, filepath.Join(dir, "alerts.yaml"))

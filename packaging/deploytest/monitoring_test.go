@@ -22,7 +22,7 @@ import (
 // TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery has Prometheus evaluate the alerts and the queries of the
 // dashboard against the metrics of a real cluster: no alert fires, and each query finds something.
 func TestHealthyClusterFiresNoAlertAndFillsEveryDashboardQuery(t *testing.T) {
-	tier.Require(t, tier.Release, "runs promtool")
+	tier.Require(t, tier.Packaging, "runs promtool")
 	programs.Require(t, "promtool")
 	dir := t.TempDir()
 	write := func(name string, content any) {

@@ -14,7 +14,7 @@ const createSecret = "openssl rand -hex 32 | kubectl create secret generic conch
 
 // TestFaults grows a cluster from one replica, and then causes one fault after another.
 func TestFaults(t *testing.T) {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.KubernetesFaults, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, baseImages(t)...)
 	k.createNamespace(t)
@@ -62,7 +62,7 @@ kubectl wait --for condition=Ready=Unknown --timeout 3m "node/$node"`)
 
 // TestPlainManifestsRestoreAndScale also restores from standard input, and scales further down than the chart allows.
 func TestPlainManifestsRestoreAndScale(t *testing.T) {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.KubernetesFaults, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, baseImages(t)...)
 	k.run(t, createSecret+`conch() { kubectl exec -i conch-0 -- conch "$@"; }

@@ -51,7 +51,7 @@ func (k *kubernetes) follow(t testing.TB, headings ...string) {
 
 // TestPageWorksAsPrinted follows the page from the installation to a recovery. TestFaults has the sections that need another fault.
 func TestPageWorksAsPrinted(t *testing.T) {
-	tier.Require(t, tier.Release, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.Kubernetes, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, append(baseImages(t), campaignImage(t))...)
 	remaining := readPage(t)

@@ -18,7 +18,7 @@ const (
 
 // startWithRelease starts Kubernetes with the image and the chart of the previous release.
 func startWithRelease(t *testing.T) *kubernetes {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.KubernetesFaults, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	old := released.Newest()
 	k := startKubernetes(t, append(baseImages(t), conchImage("old", old.NeedProgram(t)))...)

@@ -12,7 +12,7 @@ import (
 
 // TestValuesTakeEffect installs a cluster without TLS, and then uses the values that the page describes without a code block.
 func TestValuesTakeEffect(t *testing.T) {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.Kubernetes, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	programs.Require(t, "prometheus-kubernetes", "minio")
 	k := startKubernetes(t, baseImages(t)...)
@@ -57,7 +57,7 @@ admin kv put state saved`)
 
 // TestOwnCertificateWorksAsPrinted follows "On Kubernetes" in docs/certificates.md.
 func TestOwnCertificateWorksAsPrinted(t *testing.T) {
-	tier.Require(t, tier.Full, "it runs a Kubernetes cluster for minutes")
+	tier.Require(t, tier.Kubernetes, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	k := startKubernetes(t, baseImages(t)...)
 	k.createNamespace(t)

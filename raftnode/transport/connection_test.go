@@ -76,7 +76,7 @@ func runNodeUntilKilled(address string) {
 func TestKilledPeerProcessIsReportedAsLost(t *testing.T) { killPeerProcess(t) }
 
 func TestKilledPeerProcessIsReportedAsLostPromptly(t *testing.T) {
-	tier.Require(t, tier.Release, "measures a time")
+	tier.Require(t, tier.Failover, "measures a time")
 	testenv.RequireIdle(t, "measures the report of a kill")
 	if took := killPeerProcess(t); took > 100*time.Millisecond {
 		t.Errorf("the report of a kill took %v, want at most 100ms", took)

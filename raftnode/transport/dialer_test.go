@@ -16,7 +16,7 @@ import (
 func TestDialUsesLastResolvedAddressIfDNSIsUnresponsive(t *testing.T) { dialWithoutDNS(t) }
 
 func TestUnresponsiveDNSUsesUpOnlyPartOfAnAttempt(t *testing.T) {
-	tier.Require(t, tier.Release, "measures a time")
+	tier.Require(t, tier.Failover, "measures a time")
 	testenv.RequireIdle(t, "measures a failing lookup")
 	// The resolver asks each of up to three servers twice, for 100ms each.
 	if took := dialWithoutDNS(t); took > time.Second {

@@ -90,7 +90,7 @@ func (d *damageLog) checkNothingLost(t *testing.T, path string, data []byte, wha
 
 // samplingStride returns the stride for a loop over test cases. Only the full tier tries every case.
 func samplingStride(step int) int {
-	if !tier.Includes(tier.Full) {
+	if !tier.Includes(tier.Storage) {
 		return step
 	}
 	return 1
@@ -105,7 +105,7 @@ func TestNoBitFlipLosesEntriesSilently(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			step := 1
-			if !tier.Includes(tier.Full) {
+			if !tier.Includes(tier.Storage) {
 				step = 67
 			} else if name != "one segment" {
 				step = 5

@@ -151,7 +151,7 @@ func (d *crashDriver) randomBatch(cur model) Batch {
 // never be mistaken for corruption. Some recoveries are interrupted by another crash.
 func TestAcknowledgedBatchesSurviveCrashAtAnyDiskOperation(t *testing.T) {
 	seeds, steps := uint64(6), 250
-	if !tier.Includes(tier.Full) {
+	if !tier.Includes(tier.Storage) {
 		seeds, steps = 2, 60
 	}
 	for seed := range seeds {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,9 +63,9 @@ func find(name string, testTier tier.Tier) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("unknown program %q: add it to testkit/programs/programs.txt", name)
 	}
-	if e.firstTier > max(testTier, tier.CI) {
-		return "", fmt.Errorf("%s is installed only from the %s tier on: call tier.Require first, or change the program's tier in programs.txt",
-			name, e.firstTier)
+	if !slices.Contains(e.tiers, tier.CI) && !slices.Contains(e.tiers, testTier) {
+		return "", fmt.Errorf("%s is installed only for the suites %v: call tier.Require first, or add the test's tier in programs.txt",
+			name, e.tiers)
 	}
 	for _, place := range e.places {
 		if path := locate(place); path != "" {
@@ -90,9 +91,9 @@ func Env() []string {
 
 // An entry is one line of the list.
 type entry struct {
-	firstTier tier.Tier // the first tier for which .ci/run installs the program
-	remedy    string    // how to install the program
-	places    []string  // where to look for the program
+	tiers  []tier.Tier // CI, or the suites for which .ci/run installs the program
+	remedy string      // how to install the program
+	places []string    // where to look for the program
 }
 
 func parseList(text string) (map[string]entry, error) {
@@ -111,9 +112,13 @@ func parseList(text string) (map[string]entry, error) {
 			return nil, fmt.Errorf("programs.txt: %q must have a name, a tier, a source and packages", line)
 		}
 		name, source, packages, places := fields[0], fields[2], fields[3], fields[4:]
-		firstTier, err := tier.Parse(fields[1])
-		if err != nil || firstTier == tier.Quick {
-			return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, fields[1])
+		var tiers []tier.Tier
+		for tierName := range strings.SplitSeq(fields[1], ",") {
+			t, err := tier.Parse(tierName)
+			if err != nil || t == tier.Quick {
+				return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, tierName)
+			}
+			tiers = append(tiers, t)
 		}
 		if installers[source] == "" {
 			return nil, fmt.Errorf("programs.txt: %s has the unknown source %q", name, source)
@@ -125,7 +130,7 @@ func parseList(text string) (map[string]entry, error) {
 			places = []string{name}
 		}
 		remedy := installers[source] + " " + strings.ReplaceAll(packages, ",", " ")
-		entries[name] = entry{firstTier: firstTier, remedy: remedy, places: places}
+		entries[name] = entry{tiers: tiers, remedy: remedy, places: places}
 	}
 	return entries, nil
 }

@@ -26,7 +26,7 @@ const drainTime = time.Minute
 // f must not call t.Run or t.Parallel.
 func Run(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.RealTime) {
 		f(t)
 		return
 	}

@@ -236,7 +236,7 @@ func TestCampaignAcceptsValueOfOneMebibyte(t *testing.T) {
 
 // Each waiter scans all keys of the lock for its predecessor, and the scans of one client share the memory for responses.
 func TestThousandsOfWaitersOfOneMutexAreAllServed(t *testing.T) {
-	tier.Require(t, tier.Release, "it keeps a node busy for ten seconds")
+	tier.Require(t, tier.Compat, "it keeps a node busy for ten seconds")
 	const waiters = 2000
 	c := dialEtcd(t, startOwnCluster(t, 1).Endpoints()...)
 	mutexes := make([]*concurrency.Mutex, waiters)

@@ -26,7 +26,7 @@ func TestRandomWatchesOnConchPassWatchChecker(t *testing.T) {
 // faults and the races that [orderedServer] avoids. No code of Conch's server runs: a failure means that the checker is too strict, or
 // that etcd has another race.
 func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
-	tier.Require(t, tier.Full, "tests etcd and not Conch, and depends on races inside etcd")
+	tier.Require(t, tier.Compat, "tests etcd and not Conch, and depends on races inside etcd")
 	start := func() reader.Server {
 		etcd := dialEtcd(t, serveEtcd(t).Clients[0].Addr().String())
 		return &orderedServer{watchedServer: watchedServer{etcdSystem: etcd, ctx: t.Context()}}

@@ -293,7 +293,7 @@ func (r *consulRun) checkLockDelay() {
 // TestRandomConsulOperationsMatchConsul runs the same random keys, sessions, locks, transactions and blocking queries on Consul and on
 // Conch. Each seed is a subtest.
 func TestRandomConsulOperationsMatchConsul(t *testing.T) {
-	tier.Require(t, tier.Full, "searches for differences with random requests")
+	tier.Require(t, tier.Compat, "searches for differences with random requests")
 	original, conch := startConsul(t), startCluster(t, 1).Endpoints()[0]
 	outcomes, ran := map[string]int{}, 0
 	for seed := range *consulSeeds {

@@ -13,7 +13,7 @@ import (
 // TestTofuConsulBackendLocksSavesAndChunksState runs OpenTofu's consul backend with authentication: it saves a state, excludes a second
 // run, and splits a state that is too large for one transaction.
 func TestTofuConsulBackendLocksSavesAndChunksState(t *testing.T) {
-	tier.Require(t, tier.Release, "runs OpenTofu many times")
+	tier.Require(t, tier.Compat, "runs OpenTofu many times")
 	programs.Require(t, "tofu")
 	c, token := startWithAuth(t, "ann", "consul/team")
 	open := func() *terraformDir {

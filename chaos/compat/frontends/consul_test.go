@@ -90,7 +90,7 @@ func TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit(t *testing.T) {
 				t.Errorf("the clients had the failures %v before any fault, want none", contest.failures)
 			}
 			contest.mu.Unlock()
-			for i := 0; i < 3 && tier.Includes(tier.Full); i++ {
+			for i := 0; i < 3 && tier.Includes(tier.Compat); i++ {
 				var err error
 				contest.whileHeld(t, func() { err = c.Nodes()[i].Kill() })
 				must(t, err)
@@ -132,7 +132,7 @@ func runConsulScript(t *testing.T, address, token, dir, lines string) string {
 }
 
 func TestConsulLockCommandLimitsHolders(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the consul command")
+	tier.Require(t, tier.Compat, "runs the consul command")
 	programs.Require(t, "consul")
 	c, token := startWithAuth(t, "ann", "consul/jobs")
 	for _, limit := range []int{1, 2} {
@@ -177,7 +177,7 @@ consul lock job consul lock -timeout 100ms job true; consul lock -child-exit-cod
 // startConsul starts a real Consul, and returns its HTTP address.
 func startConsul(t *testing.T) string {
 	t.Helper()
-	tier.Require(t, tier.Release, "runs Consul")
+	tier.Require(t, tier.Compat, "runs Consul")
 	programs.Require(t, "consul")
 	ports, err := cluster.FreePorts(3)
 	must(t, err)
@@ -197,7 +197,7 @@ func startConsul(t *testing.T) string {
 
 // TestConsulCommandOutputMatchesConsul compares the output of the consul command against Consul and against Conch, ignoring the indexes.
 func TestConsulCommandOutputMatchesConsul(t *testing.T) {
-	tier.Require(t, tier.Release, "runs a Consul server")
+	tier.Require(t, tier.Compat, "runs a Consul server")
 	address := startConsul(t)
 	index := regexp.MustCompile(`(Create|Modify)Index +\d+`)
 	want := index.ReplaceAllString(runConsulScript(t, address, "", t.TempDir(), consulScript), "index")

@@ -7,7 +7,7 @@ import (
 )
 
 func TestNodeEtcd3UsesKeysWatchesLeasesLocksAndElections(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Node's etcd client")
+	tier.Require(t, tier.Compat, "runs Node's etcd client")
 	requireNodeModule(t, "etcd3")
 	c := startCluster(t, 1)
 	if out, err := isolatedCommand(t, nil, "node", "clients/etcd3.mjs", c.Endpoints()[0]).CombinedOutput(); err != nil {

@@ -64,7 +64,7 @@ func startLockerProcess(t *testing.T, s lockSettings, program, file, name string
 }
 
 func pythonLocker(t *testing.T, s lockSettings) locker {
-	tier.Require(t, tier.Release, "runs redis-py")
+	tier.Require(t, tier.Compat, "runs redis-py")
 	return startLockerProcess(t, s, programs.Path(t, "python3-redis"), "clients/lock.py", "redis-py")
 }
 
@@ -77,7 +77,7 @@ func nodeLocker(name string) lockerFactory {
 
 func phpLocker(name string, packages ...string) lockerFactory {
 	return func(t *testing.T, s lockSettings) locker {
-		tier.Require(t, tier.Release, "runs PHP")
+		tier.Require(t, tier.Compat, "runs PHP")
 		programs.Require(t, "php", "php-redis")
 		programs.Require(t, packages...)
 		return startLockerProcess(t, s, "php", "clients/lock.php", name)

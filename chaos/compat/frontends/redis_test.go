@@ -70,7 +70,7 @@ func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 		}
 	}
 	victims := append(c.Nodes()[:0:0], leader)
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Compat) {
 		victims = slices.Concat(victims, c.Nodes(), c.Nodes())
 	}
 	contest.awaitTurns(t, all)
@@ -85,7 +85,7 @@ func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 
 // TestRedisFrontendTestCasesPassOnRealRedis sends the commands of the Redis frontend's own test to a real Redis.
 func TestRedisFrontendTestCasesPassOnRealRedis(t *testing.T) {
-	tier.Require(t, tier.Full, "tests Redis and not Conch")
+	tier.Require(t, tier.Compat, "tests Redis and not Conch")
 	programs.Require(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // The path of a Unix socket must be short.
 	must(t, err)

@@ -110,7 +110,7 @@ func (w *terraformDir) blockingLockID() string {
 }
 
 func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
-	tier.Require(t, tier.Release, "runs OpenTofu")
+	tier.Require(t, tier.Compat, "runs OpenTofu")
 	programs.Require(t, "tofu")
 	c, token := startWithAuth(t, "ann", "terraform/team")
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, token)
@@ -133,7 +133,7 @@ func TestConcurrentTofuRunsAreSerialized(t *testing.T) {
 }
 
 func TestTofuForceUnlockFreesLockAndFormerHolderCannotSaveState(t *testing.T) {
-	tier.Require(t, tier.Release, "runs OpenTofu many times")
+	tier.Require(t, tier.Compat, "runs OpenTofu many times")
 	programs.Require(t, "tofu")
 	c := startCluster(t, 1)
 	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, password)
@@ -159,7 +159,7 @@ func TestTofuForceUnlockFreesLockAndFormerHolderCannotSaveState(t *testing.T) {
 // TestLargeTofuStateSurvivesNodeKillAndBackendMigration applies a large state while a node is killed, and then migrates the state to a
 // local backend and back.
 func TestLargeTofuStateSurvivesNodeKillAndBackendMigration(t *testing.T) {
-	tier.Require(t, tier.Full, "stores a very large state")
+	tier.Require(t, tier.Compat, "stores a very large state")
 	programs.Require(t, "tofu")
 	c := startCluster(t, 3)
 	w := newTerraformDir(t, c, password)
@@ -190,7 +190,7 @@ func TestLargeTofuStateSurvivesNodeKillAndBackendMigration(t *testing.T) {
 
 // TestTerraformStateOver100MiBCanBeReplacedAndDeleted replaces and deletes a state that has more parts than one transaction may delete.
 func TestTerraformStateOver100MiBCanBeReplacedAndDeleted(t *testing.T) {
-	tier.Require(t, tier.Full, "stores a very large state")
+	tier.Require(t, tier.Compat, "stores a very large state")
 	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)
 	_, _ = rand.Read(noise) // never fails

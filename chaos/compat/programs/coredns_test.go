@@ -18,7 +18,7 @@ import (
 )
 
 func TestCoreDNSServesChangedRecordAfterConchLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "runs CoreDNS through a failover")
+	tier.Require(t, tier.Compat, "runs CoreDNS through a failover")
 	programs.Require(t, "coredns")
 	c := startConch(t)
 	ports, err := cluster.FreePorts(1)

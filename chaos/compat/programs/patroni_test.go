@@ -20,7 +20,7 @@ import (
 // TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver checks that the primary keeps its role when Conch's leader is killed, and that
 // the replica takes over when the primary's machine dies.
 func TestPatroniPrimarySurvivesConchFailoverAndReplicaTakesOver(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Patroni through two failovers")
+	tier.Require(t, tier.Compat, "runs Patroni through two failovers")
 	programs.Require(t, "patroni")
 	initdb, err := filepath.EvalSymlinks(programs.Path(t, "postgresql")) // The PATH may have links to only some of the binaries.
 	check(t, err)

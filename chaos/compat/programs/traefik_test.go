@@ -12,7 +12,7 @@ import (
 )
 
 func TestTraefikFollowsRouteChangeAfterConchLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Traefik through a failover")
+	tier.Require(t, tier.Compat, "runs Traefik through a failover")
 	programs.Require(t, "traefik")
 	c := startConch(t)
 	c.put(t, "traefik/http/routers/demo/service", "ping@internal")

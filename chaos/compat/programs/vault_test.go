@@ -19,7 +19,7 @@ import (
 // TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled checks that secrets survive, and that one server is active, when first
 // Conch's leader and then the active Vault server are killed.
 func TestVaultKeepsSecretsAfterConchLeaderAndActiveVaultAreKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Vault through two failovers")
+	tier.Require(t, tier.Compat, "runs Vault through two failovers")
 	programs.Require(t, "vault")
 	for _, backend := range []string{"etcd", "zookeeper", "consul"} {
 		t.Run(backend, func(t *testing.T) {

@@ -162,7 +162,7 @@ func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldBy
 
 // TestZooKeeperCClientWritesAndReadsZnodes writes and reads with the shell of ZooKeeper's C library.
 func TestZooKeeperCClientWritesAndReadsZnodes(t *testing.T) {
-	tier.Require(t, tier.Release, "runs ZooKeeper's C client")
+	tier.Require(t, tier.Compat, "runs ZooKeeper's C client")
 	shell := programs.Path(t, "zookeeper-bin")
 	address := joinEndpoints(startConch(t, 1))
 	cmd := exec.Command(shell, "-h", address)

@@ -25,7 +25,7 @@ const stepsPerSeed = 250
 // The requests avoid the differences that docs/compatibility/zookeeper.md lists, and those between ZooKeeper 3.8 and
 // 3.9. So odd seeds use watches, and even seeds use unreadable znodes and multis that change a znode several times.
 func TestResponsesToRandomRequestsMatchZooKeeper(t *testing.T) {
-	tier.Require(t, tier.Full, "searches for differences with random requests")
+	tier.Require(t, tier.Compat, "searches for differences with random requests")
 	servers := [2]string{startZooKeeper(t), startConch(t, 3).Endpoints()[0]}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

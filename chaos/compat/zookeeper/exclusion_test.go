@@ -85,14 +85,14 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 }
 
 func TestKazooLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "runs kazoo while each node is killed")
+	tier.Require(t, tier.Compat, "runs kazoo while each node is killed")
 	python := programs.Path(t, "python3-kazoo")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command(python, "testdata/turns.py", joinEndpoints(c))).output, "lock")
 }
 
 func TestCuratorMutexAndLatchAreExclusiveWhileNodesAreKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "runs Curator while each node is killed")
+	tier.Require(t, tier.Compat, "runs Curator while each node is killed")
 	programs.Require(t, "java", "javac", "zookeeper", "curator")
 	c := startConch(t, 3)
 	killInTurn(t, c, startBackground(t, exec.Command("java", javaArgs("Turns.java", joinEndpoints(c))...)).output, "mutex", "latch")

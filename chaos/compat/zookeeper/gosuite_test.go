@@ -45,7 +45,7 @@ func TestGoZKIntegrationSuitePassesAgainstConch(t *testing.T) {
 				t.Skip("does not apply to Conch: " + reason)
 			}
 			if !slices.Contains(goTestsInCI, name) {
-				tier.Require(t, tier.Full, "CI runs a sample of the suite")
+				tier.Require(t, tier.ThirdParty, "CI runs a sample of the suite")
 			}
 			t.Parallel()
 			ports := strings.Trim(fmt.Sprint(must[[]int](t)(cluster.FreePorts(portsPerTest))), "[]")

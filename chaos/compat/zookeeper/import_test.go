@@ -106,7 +106,7 @@ func testImport(t *testing.T, source string) {
 
 // TestDocumentedRollbackScriptCopiesZnodesToZooKeeper runs the rollback program from docs/compatibility/zookeeper.md.
 func TestDocumentedRollbackScriptCopiesZnodesToZooKeeper(t *testing.T) {
-	tier.Require(t, tier.Release, "runs kazoo and a ZooKeeper server")
+	tier.Require(t, tier.Compat, "runs kazoo and a ZooKeeper server")
 	python := programs.Path(t, "python3-kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")

@@ -37,7 +37,7 @@ var excludedKazooTests = map[string]string{
 // TestKazooTestSuitePassesAgainstConch runs the tests of Debian's kazoo package against three nodes, which the tests may stop and start.
 // Many of the tests wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
 func TestKazooTestSuitePassesAgainstConch(t *testing.T) {
-	tier.Require(t, tier.Full, "runs a third-party suite that needs an idle machine")
+	tier.Require(t, tier.ThirdParty, "runs a third-party suite that needs an idle machine")
 	programs.Require(t, "python3-kazoo", "debian-pytest", "python3-objgraph")
 	const python, kazoo = "/usr/bin/python3", "/usr/lib/python3/dist-packages/kazoo/tests" // The exclusions fit Debian's version.
 	c := startConch(t, 3)

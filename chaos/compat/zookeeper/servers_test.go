@@ -88,7 +88,7 @@ func joinEndpoints(c *cluster.Cluster) string { return strings.Join(c.Endpoints(
 // startZooKeeper starts a ZooKeeper server, and returns its address.
 func startZooKeeper(t testing.TB) string {
 	t.Helper()
-	tier.Require(t, tier.Release, "runs a ZooKeeper server")
+	tier.Require(t, tier.Compat, "runs a ZooKeeper server")
 	programs.Require(t, "java", "zookeeper")
 	port := must[[]int](t)(cluster.FreePorts(1))[0]
 	config := writeFile(t, t.TempDir(), "zoo.cfg",

@@ -39,7 +39,7 @@ func fetchBody(t *testing.T, url, body string) string {
 // TestSolrKeepsIndexingAfterConchLeaderIsKilled creates a collection under a chroot, and keeps writing to and querying it after Conch's
 // leader is killed.
 func TestSolrKeepsIndexingAfterConchLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.Full, "runs Solr, which is a large download")
+	tier.Require(t, tier.Compat, "runs Solr, which is a large download")
 	condaJDK := filepath.Join(filepath.Dir(programs.Path(t, "solr")), "../lib/jvm")
 	if _, err := os.Stat(filepath.Join(condaJDK, "bin/java")); err == nil && os.Getenv("SOLR_JAVA_HOME") == "" {
 		t.Setenv("SOLR_JAVA_HOME", condaJDK) // The default JDK may be too old for Solr.

@@ -303,7 +303,7 @@ func TestProcessStartedByDaemonIsReportedAndAwaitedOnLockLoss(t *testing.T) {
 }
 
 func TestProcessStartedByDaemonIsAwaitedAlthoughAnotherScanIsSlow(t *testing.T) {
-	tier.Require(t, tier.Release, "it delays the scans of all conch processes for 3 s")
+	tier.Require(t, tier.Commands, "it delays the scans of all conch processes for 3 s")
 	release, err := (&scanLock{path: "/proc"}).acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)

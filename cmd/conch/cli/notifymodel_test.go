@@ -303,9 +303,9 @@ func TestNotifyMatchesDocumentedTableInRandomHistories(t *testing.T) {
 	programs.Require(t, "sh")
 	seeds := 4
 	switch {
-	case tier.Includes(tier.Full):
+	case tier.Includes(tier.Jobs):
 		seeds = 200
-	case tier.Includes(tier.Release):
+	case tier.Includes(tier.Jobs):
 		seeds = 40
 	case tier.Includes(tier.CI):
 		seeds = 8

@@ -116,7 +116,7 @@ type year struct {
 func TestEachDueTimeInSimulatedYearRunsOnceOrIsReportedLate(t *testing.T) {
 	tier.Require(t, tier.CI, "simulates a year")
 	zones := []string{"Europe/Berlin"}
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Jobs) {
 		zones = append(zones, "America/Santiago", "Australia/Lord_Howe", "America/New_York")
 	}
 	for seed, name := range zones {

@@ -53,7 +53,7 @@ func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 }
 
 func TestRetentionKeepsBackupsSavedByReleasedVersionsAfterDataLoss(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the binary of each release")
+	tier.Require(t, tier.Upgrades, "runs the binary of each release")
 	t.Parallel()
 	for _, r := range released.All {
 		if r.Level < 4 { // These releases do not support backups.

@@ -21,7 +21,7 @@ import (
 // node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
 // run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
 func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster and some 50 processes for each fault")
+	tier.Require(t, tier.BadNode, "starts a cluster and some 50 processes for each fault")
 	testenv.RequireIdle(t, "the callers have default timeouts and TTLs")
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {
@@ -43,7 +43,7 @@ var earlyBadNodeRows = []string{"emptied follower", "hung leader", "cut-off lead
 
 func (row badNodeRow) run(t *testing.T, name string) {
 	if !slices.Contains(earlyBadNodeRows, name) {
-		tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
+		tier.Require(t, tier.BadNode, "starts a cluster and some 100 processes")
 	}
 	if row.fault.needsNameServer {
 		withSilentNameServer(t, func() { runBadNodeRow(t, startFaultyCluster(t, row)) })
@@ -56,7 +56,7 @@ func (row badNodeRow) run(t *testing.T, name string) {
 // calls again after their TTL, when the node knows that it is stale.
 func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
-	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for the release check.
+	withJava := includesJava(t, tier.BadNode) // Starting so many JVMs takes too long for the release check.
 	for _, form := range c.forms() {
 		for _, start := range holderKinds(withJava) {
 			t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {

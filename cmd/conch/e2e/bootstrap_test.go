@@ -12,7 +12,7 @@ import (
 // TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel checks that a new cluster with a node of the newest release runs at that
 // release's level, and can create cells. Only the bootstrap needs --max-level.
 func TestClusterBootstrappedWithReleasedNodeUsesItsFeatureLevel(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster with a released node")
+	tier.Require(t, tier.Upgrades, "starts a cluster with a released node")
 	t.Parallel()
 	r, waits := released.Newest(), ""
 	if _, newest := coordinator.Levels(); r.Level < newest {

@@ -29,7 +29,7 @@ func (p *driverProcess) sendBurst(t *testing.T, ttlMillis int) {
 
 // TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow leaves a burst of requests without responses.
 func TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow(t *testing.T) {
-	tier.Require(t, tier.Release, "starts over a thousand calls, and waits for keep-alives")
+	tier.Require(t, tier.Clients, "starts over a thousand calls, and waits for keep-alives")
 	testenv.RequireSpareCPU(t, "the holder has a short TTL")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p := r.connect(t, d)
@@ -57,7 +57,7 @@ func TestPythonAndNodeClientsRenewLocksWhileRequestsFillWindow(t *testing.T) {
 // TestPythonAndNodeClientsRenewBeforeAttachingUnlessClusterIsNew breaks the connection of more holders than the window has room for, and
 // leaves their AttachSession without a response. In a recreated cluster, the ID of a session may belong to another client.
 func TestPythonAndNodeClientsRenewBeforeAttachingUnlessClusterIsNew(t *testing.T) {
-	tier.Require(t, tier.Release, "takes over a thousand locks")
+	tier.Require(t, tier.Clients, "takes over a thousand locks")
 	testenv.RequireSpareCPU(t, "the locks have a real TTL")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p := r.connect(t, d)

@@ -21,7 +21,7 @@ import (
 // TestClientsAndNodeWarnOfExpiringClientCertificateAndCA holds a lock in each client, with default settings and a certificate that is
 // in the last third of its lifetime.
 func TestClientsAndNodeWarnOfExpiringClientCertificateAndCA(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the clients in other languages")
+	tier.Require(t, tier.Clients, "runs the clients in other languages")
 	testenv.RequireSpareCPU(t, "a certificate is valid for only 30 s")
 	programs.Require(t, "python3", "node")
 	const soon = 20 * time.Minute // Every certificate of a testCA is an hour old.
@@ -72,7 +72,7 @@ with conch.lock("python") as lock: lock.wait_lost()`
 		{clientDriver{"node", []string{"node", "-e", node}, ""}, soon, "client certificate expires in"},
 	}
 	for _, d := range drivers {
-		if d.client == "java" && includesJava(t, tier.Release) {
+		if d.client == "java" && includesJava(t, tier.Clients) {
 			holders = append(holders, holder{d, soon, "credential expires in"})
 		}
 	}

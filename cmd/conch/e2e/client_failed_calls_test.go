@@ -22,7 +22,7 @@ import (
 // default options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its lock
 // may stay held.
 func TestPythonAndNodeClientsCancelLockRequestOnLostResponse(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for calls to time out")
+	tier.Require(t, tier.Clients, "waits for calls to time out")
 	testenv.RequireSpareCPU(t, "the clients have default timeouts and TTLs")
 	c := startCluster(t)
 	operator := dialCluster(t, c)
@@ -100,7 +100,7 @@ func failClaims(losesCancel bool, claimWithOpen *bool) relayFault {
 // TestPythonAndNodeClientsLeaveNoLockWhenInterruptedBeforeResponse sends SIGINT to a program whose lock the cluster has granted.
 // Closing the session without a cancellation would leave the lock delay behind.
 func TestPythonAndNodeClientsLeaveNoLockWhenInterruptedBeforeResponse(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the clients in other languages")
+	tier.Require(t, tier.Clients, "runs the clients in other languages")
 	testenv.RequireSpareCPU(t, "the clients have default timeouts and TTLs")
 	c := startCluster(t)
 	operator := dialCluster(t, c)
@@ -137,7 +137,7 @@ await conch.lock("node", { lockDelayMs: 600_000, signal: stop.signal }).catch((e
 }
 
 func TestClientsAcquireOnceIfConnectionBreaksBeforeGrantArrives(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the clients in other languages")
+	tier.Require(t, tier.Clients, "runs the clients in other languages")
 	testenv.RequireSpareCPU(t, "only a lock with the default TTL travels with its session")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
 		p, isBroken := r.connect(t, d), false

@@ -31,7 +31,7 @@ func countStreams(relays ...*streamRelay) (count int) {
 
 // TestClientsMoveToLeaderWithTheirLocksAndPlaces lets two relays to one node pass for a follower and the leader.
 func TestClientsMoveToLeaderWithTheirLocksAndPlaces(t *testing.T) {
-	tier.Require(t, tier.Release, "a client waits for up to 5 s before it moves")
+	tier.Require(t, tier.Failover, "a client waits for up to 5 s before it moves")
 	testenv.RequireSpareCPU(t, "the clients have the default TTL")
 	c, clients := startCluster(t), filepath.Join(repository, "clients")
 	operator := dialCluster(t, c)

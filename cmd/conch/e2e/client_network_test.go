@@ -47,7 +47,7 @@ var clientFaults = []clientFault{
 
 // TestClientsSurviveNetworkFaults gives each client each fault. The four clients run at the same time, on proxies of their own.
 func TestClientsSurviveNetworkFaults(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a TTL after each fault")
+	tier.Require(t, tier.Failover, "waits for a TTL after each fault")
 	testenv.RequireSpareCPU(t, "the sessions have the default TTL")
 	clients := filepath.Join(repository, "clients")
 	available := availableDrivers(t, drivers, clients)

@@ -27,7 +27,7 @@ var searchCases = map[string]func(*testing.T, *streamRelay, clientDriver){
 }
 
 func TestPythonAndNodeClientsSearchForNodeWithFewConnections(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for timeouts and TTLs")
+	tier.Require(t, tier.Failover, "waits for timeouts and TTLs")
 	testenv.RequireSpareCPU(t, "the clients have default timeouts and TTLs")
 	node := startCluster(t).Endpoints()[0]
 	for name, check := range searchCases {

@@ -55,7 +55,7 @@ func TestClientsRenewBeforeAttachingUnlessClusterIsNew(t *testing.T) {
 // TestClientsHoldResizeBackWhileSearchingForNode lets a node reject all requests, and the nodes of further connections too, for
 // a while. If one of them replaced the first connection during a resize, the outcome would be unknown.
 func TestClientsHoldResizeBackWhileSearchingForNode(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for searches")
+	tier.Require(t, tier.Failover, "waits for searches")
 	testenv.RequireSpareCPU(t, "a search ends after a timeout")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], drivers, func(t *testing.T, r *streamRelay, d clientDriver) {
 		p := r.connect(t, d, "CONCH_TIMEOUT="+testenv.Timeout.String())

@@ -26,7 +26,7 @@ func loseRequests(operation string) relayFault {
 // TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach counts the requests that the callers wait for. The drivers of Go and Java
 // open and close a session in calls of their own.
 func TestPythonAndNodeClientsAcquireAndReleaseWithOneRequestEach(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the clients in other languages")
+	tier.Require(t, tier.Clients, "runs the clients in other languages")
 	testenv.RequireSpareCPU(t, "only a lock with the default TTL takes one request")
 	runBehindStreamRelays(t, startCluster(t).Endpoints()[0], pythonAndNodeDrivers(), func(t *testing.T, r *streamRelay, d clientDriver) {
 		p, name, release := r.connect(t, d), d.client, driverCall{"do": "release"}
@@ -92,7 +92,7 @@ func TestPythonAndNodeClientsSendFirstLockBehindHello(t *testing.T) {
 // TestIdleClientsSendOnlyKeepAlivesAndProbes lets holders, waiters, semaphores and watches idle for two keep-alive intervals, while the
 // queue of the semaphore changes.
 func TestIdleClientsSendOnlyKeepAlivesAndProbes(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for keep-alives")
+	tier.Require(t, tier.Clients, "waits for keep-alives")
 	testenv.RequireSpareCPU(t, "the sessions have the default TTL")
 	const count = 20
 	c := startCluster(t)

@@ -39,7 +39,7 @@ func secureSetup(t *testing.T) docexamples.Example {
 // TestClientGuideExamplesRunWithTLS sets the documented variables for a cluster with its own certificates, and runs each guide's
 // first programs again.
 func TestClientGuideExamplesRunWithTLS(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the first examples of the clients a second time")
+	tier.Require(t, tier.Clients, "runs the first examples of the clients a second time")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for name, last := range map[string]string{"docs/go-client.md": "package main", "clients/README.md": "watchLeader"} {
@@ -55,7 +55,7 @@ func TestClientGuideExamplesRunWithTLS(t *testing.T) {
 
 // TestClientGuideExamplesRunWithURLOfREADME runs the guides on a cluster from conch init, with a URL that allows only one path.
 func TestClientGuideExamplesRunWithURLOfREADME(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the examples of the clients a second time")
+	tier.Require(t, tier.Clients, "runs the examples of the clients a second time")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	access := regexp.MustCompile(`conch access \S+`).FindString(exampleWith(t, "README.md", "conch access"))
 	setup := docexamples.Example{Language: "sh", Text: `conch init --dir node 127.0.0.2 &
@@ -79,7 +79,7 @@ const javaPlaceholder = "// The remaining examples go here."
 // TestJavaGuideExamplesRun inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a
 // token.
 func TestJavaGuideExamplesRun(t *testing.T) {
-	tier.Require(t, tier.Release, "compiles and runs a Java program")
+	tier.Require(t, tier.Java, "compiles and runs a Java program")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	requireJava(t)
 	page := markdownPage(t, "clients/java/README.md")
@@ -107,7 +107,7 @@ func TestJavaGuideExamplesRun(t *testing.T) {
 // TestCheckpointRecipesOutlastFailedRunAndIdleHour runs each guide's recipe again after a holder that stores nothing, and again after the
 // compaction that an idle hour causes.
 func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
-	tier.Require(t, tier.Release, "builds the examples of the Go guide")
+	tier.Require(t, tier.Clients, "builds the examples of the Go guide")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	var pages []docexamples.Page
 	for _, name := range []string{"docs/go-client.md", "clients/python/README.md"} {
@@ -130,7 +130,7 @@ func TestCheckpointRecipesOutlastFailedRunAndIdleHour(t *testing.T) {
 // TestServerlessRecipesHoldNoLockWhileFrozen stops each handler's process after an invocation. Another client must get the lock at once,
 // and the next invocation must work.
 func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster")
+	tier.Require(t, tier.Clients, "starts a cluster")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	const freeze = `"kill -STOP $PPID; conch lock billing/orders/7 --try -- echo free; kill -CONT $PPID"`
 	page := markdownPage(t, "clients/README.md")

@@ -31,7 +31,7 @@ func (f *multiCellCluster) expectOutput(code int, command string, texts ...strin
 // TestClusterIsRestoredFromBackupAfterLosingAllNodes backs up a cluster through a node that hosts only some cells, loses all machines,
 // and restores it.
 func TestClusterIsRestoredFromBackupAfterLosingAllNodes(t *testing.T) {
-	tier.Require(t, tier.Release, "it starts two clusters of five nodes")
+	tier.Require(t, tier.Storage, "it starts two clusters of five nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 5})
 	n1, n4, n5 := f.nodeNamed("n1"), f.nodeNamed("n4"), f.nodeNamed("n5")

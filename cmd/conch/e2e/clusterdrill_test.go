@@ -18,7 +18,7 @@ import (
 // TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad follows the documented procedures on four nodes with three cells under
 // load. The operator goes on as soon as a documented signal allows it, and waits for nothing else.
 func TestDocumentedMaintenanceWorksOnMultiCellClusterUnderLoad(t *testing.T) {
-	tier.Require(t, tier.Full, "replaces every node several times")
+	tier.Require(t, tier.Cells, "replaces every node several times")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
 	f.mustRun("cells create team")

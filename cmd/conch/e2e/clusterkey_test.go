@@ -187,7 +187,7 @@ func TestURLWithKeyWorksWhereverItsHostDoes(t *testing.T) {
 // TestURLsWorkAcrossTheNewestRelease runs today's clients on a released node, and the released clients on a node that has a certificate
 // for browsers. TestURLWithKeyWorksWhereverItsHostDoes shows that clients without a key get that certificate.
 func TestURLsWorkAcrossTheNewestRelease(t *testing.T) {
-	tier.Require(t, tier.Release, "builds the released clients")
+	tier.Require(t, tier.Upgrades, "builds the released clients")
 	release, secret := released.Newest(), "CONCH_SECRET="+certificates.NewSecret()
 	program := release.NeedProgram(t)
 	t.Run("released node", func(t *testing.T) {

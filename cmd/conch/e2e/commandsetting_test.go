@@ -91,7 +91,7 @@ func runCommandCases(t *testing.T, cases []commandCase) {
 				t.Run(fmt.Sprintf("%s/%s/%s", tt.name, setting, verb), func(t *testing.T) {
 					switch {
 					case verb != "lock" || (setting != plainSetting && !slices.Contains(tt.sample, setting)):
-						tier.Require(t, tier.Release, "repeats a test in every setting")
+						tier.Require(t, tier.Commands, "repeats a test in every setting")
 					case setting != plainSetting:
 						tier.Require(t, tier.CI, "repeats a test in another setting")
 					}

@@ -89,7 +89,7 @@ await assert.rejects(waiter, { name: "AbortError" });
 
 // TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit checks that one client serves more tasks than the process may open files.
 func TestPythonAndNodeClientsHoldMoreLocksThanOpenFileLimit(t *testing.T) {
-	tier.Require(t, tier.Full, "takes thousands of locks")
+	tier.Require(t, tier.Clients, "takes thousands of locks")
 	testenv.RequireIdle(t, "thousands of sessions must not expire")
 	c := startCluster(t)
 	t.Run("python", func(t *testing.T) { runPython(t, c, pythonMany) })

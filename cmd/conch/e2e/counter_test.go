@@ -34,7 +34,7 @@ func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	if tier.Includes(tier.CI) {
 		minKills = 5
 	}
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Failover) {
 		minKills, minLength = 8, 25*time.Second
 	}
 	if text := os.Getenv("CONCH_E2E_LENGTH"); text != "" {

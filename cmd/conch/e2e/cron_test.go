@@ -219,7 +219,7 @@ func TestCronRunsDueJobAfterClusterOutageEnds(t *testing.T) {
 // TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes has three replicas run a line every minute. The replica with the first run is
 // killed during that run, together with the Raft leader. The next leader is killed just before a due time.
 func TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes(t *testing.T) {
-	tier.Require(t, tier.Full, "waits for three due times")
+	tier.Require(t, tier.Jobs, "waits for three due times")
 	testenv.RequireSpareCPU(t, "the killed run must expire and be repeated within its minute")
 	requireShell(t)
 	c, dir := startThreeNodes(t), t.TempDir()

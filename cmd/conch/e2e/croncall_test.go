@@ -169,7 +169,7 @@ func TestCronPicksUpChangedConfigAndCredentialFiles(t *testing.T) {
 // TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns runs a released conch cron beside today's. Each version takes over a
 // failed run of the other, and then both race for the same jobs.
 func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.T) {
-	tier.Require(t, tier.Release, "runs released replicas of conch cron")
+	tier.Require(t, tier.Upgrades, "runs released replicas of conch cron")
 	s, due := newCronSite(t), anHourAgo()
 	programs := map[string]string{"old": released.Newest().NeedProgram(t), "new": binary}
 	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n"

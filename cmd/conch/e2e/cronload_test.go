@@ -20,14 +20,14 @@ import (
 // TestCronRunsAThousandJobs has three replicas, 50 ms away from the cluster, run 1,000 jobs that are due in the same minute. It logs the
 // time of the last start and the peak memory.
 func TestCronRunsAThousandJobs(t *testing.T) {
-	tier.Require(t, tier.Full, "waits for a due time, and starts 1,000 jobs")
+	tier.Require(t, tier.Jobs, "waits for a due time, and starts 1,000 jobs")
 	testenv.RequireIdle(t, "the jobs must start in time")
 	runAThousandJobs(t, "")
 }
 
 // TestNamedCrontabRunsAThousandLines is like TestCronRunsAThousandJobs for lines without names, which all run on the holder.
 func TestNamedCrontabRunsAThousandLines(t *testing.T) {
-	tier.Require(t, tier.Full, "waits for a due time, and starts 1,000 jobs")
+	tier.Require(t, tier.Jobs, "waits for a due time, and starts 1,000 jobs")
 	testenv.RequireIdle(t, "the jobs must start in time")
 	runAThousandJobs(t, "shop/web")
 }

@@ -67,7 +67,7 @@ func (s *userSite) result(name string) string {
 
 // TestDirectoryRunsLikeDebiansCronD runs the same files under both schedulers.
 func TestDirectoryRunsLikeDebiansCronD(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a due time")
+	tier.Require(t, tier.Jobs, "waits for a due time")
 	programs.Require(t, "cron")
 	debian, conch := newUserSite(t), newUserSite(t)
 	t.Parallel()

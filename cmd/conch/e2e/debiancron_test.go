@@ -157,7 +157,7 @@ func startProbes(t *testing.T, home string, due time.Time, probes []cronProbe, a
 // TestCronMatchesDebianCronExceptForDocumentedDifferences runs the same lines under both schedulers, and stops the schedulers while a
 // job and background work are running. Every difference must be in the manual.
 func TestCronMatchesDebianCronExceptForDocumentedDifferences(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a due time")
+	tier.Require(t, tier.Jobs, "waits for a due time")
 	testenv.RequireRoot(t, "runs cron in a mount namespace")
 	requireShell(t)
 	programs.Require(t, "cron", "crontab", "unshare", "mount", "bash")

@@ -18,7 +18,7 @@ import (
 // TestDevClusterIsReadyWithinTwoSeconds measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
 // nothing is left behind after the exit.
 func TestDevClusterIsReadyWithinTwoSeconds(t *testing.T) {
-	tier.Require(t, tier.Release, "starts real nodes")
+	tier.Require(t, tier.Commands, "starts real nodes")
 	testenv.RequireIdle(t, "measures the start of conch dev")
 	requireShell(t)
 	var took []time.Duration

@@ -58,7 +58,7 @@ func TestDocumentationExamplesRun(t *testing.T) {
 // TestReleasedDocExamplesRunWithCurrentBinary checks that the examples of the newest release run with today's binary and Go client,
 // and with the release's other clients. It leaves pages with unchanged examples to TestDocumentationExamplesRun.
 func TestReleasedDocExamplesRunWithCurrentBinary(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the examples of a release again")
+	tier.Require(t, tier.Upgrades, "runs the examples of a release again")
 	t.Parallel()
 	today := map[string]string{}
 	for _, p := range append(markdownPages(t, repository), packageDocExamples(t, repository)) {

@@ -18,7 +18,7 @@ import (
 // TestFireDrillCommandsProduceDocumentedOutput runs the commands of docs/drill.md in one shell, and compares their output
 // with the page. The cluster starts on the newest release.
 func TestFireDrillCommandsProduceDocumentedOutput(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the whole drill, with an upgrade from the latest release")
+	tier.Require(t, tier.Nodes, "runs the whole drill, with an upgrade from the latest release")
 	t.Parallel()
 	testenv.RequireRoot(t, "the fire drill mounts a small disk")
 	requireShell(t)

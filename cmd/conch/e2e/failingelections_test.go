@@ -89,7 +89,7 @@ func TestStatusNamesElectionWhoseLastLeaderFailedUntilItHasAnotherOrIsRemoved(t 
 }
 
 func TestReleasedWorkerWithOtherCountWaitsForCommandsOfCutOffWorker(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for a session to expire, and for a lock delay")
+	tier.Require(t, tier.Upgrades, "it waits for a session to expire, and for a lock delay")
 	t.Parallel()
 	g := newShardGroup(t, startCluster(t))
 	old := released.Newest().NeedProgram(t)

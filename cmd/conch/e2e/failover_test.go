@@ -17,7 +17,7 @@ import (
 // TestLockIsGrantedSoonAfterLeaderIsKilled measures the time from the kill of the leader to the next grant, in turn for a connected
 // client and for a client that has to connect first.
 func TestLockIsGrantedSoonAfterLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.Release, "kills ten leaders")
+	tier.Require(t, tier.Failover, "kills ten leaders")
 	testenv.RequireIdle(t, "it measures failovers")
 	requireShell(t)
 	const kills, maxMedian = 10, 600 * time.Millisecond
@@ -122,7 +122,7 @@ func roundDurations(all []time.Duration) []time.Duration {
 // TestCommandsReportLostQuorumWithinTimeout checks that long-running commands report within --timeout that the cell has no leader,
 // and say what still works without one.
 func TestCommandsReportLostQuorumWithinTimeout(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for timeouts")
+	tier.Require(t, tier.Failover, "waits for timeouts")
 	testenv.RequireSpareCPU(t, "the last node must respond within a timeout of 3 s")
 	c := startThreeNodes(t)
 	must(t, c.Nodes()[0].Kill())

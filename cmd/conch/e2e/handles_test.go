@@ -80,7 +80,7 @@ func firstWord(text string) string { return strings.Fields(text)[0] }
 
 // TestLockHandleSurvivesLeaderFailover holds a lock by its handle while the Raft leader and a waiter are killed.
 func TestLockHandleSurvivesLeaderFailover(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a session to expire")
+	tier.Require(t, tier.Failover, "waits for a session to expire")
 	t.Parallel()
 	r := newLocksRunner(t)
 	first := firstWord(r.runCommand(0, "acquire deploy --ttl 30m"))
@@ -107,7 +107,7 @@ func TestLockHandleSurvivesLeaderFailover(t *testing.T) {
 // TestLocksAcquireCommandReleasesLockIfStdoutPipeIsClosed checks that a lock does not stay held if the reader of its handle has exited, as
 // a missing jq does.
 func TestLocksAcquireCommandReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster for one command")
+	tier.Require(t, tier.Failover, "starts a cluster for one command")
 	t.Parallel()
 	r := newLocksRunner(t)
 	reader, writer, err := os.Pipe()
@@ -124,7 +124,7 @@ func TestLocksAcquireCommandReleasesLockIfStdoutPipeIsClosed(t *testing.T) {
 
 // TestSemaphoreResizeWorksDuringLeaderFailover grows and shrinks a semaphore, each time just after the Raft leader was killed.
 func TestSemaphoreResizeWorksDuringLeaderFailover(t *testing.T) {
-	tier.Require(t, tier.Release, "kills the leader twice")
+	tier.Require(t, tier.Failover, "kills the leader twice")
 	t.Parallel()
 	r := newLocksRunner(t)
 	first := firstWord(r.runCommand(0, "acquire render --permits 2 --capacity 2"))

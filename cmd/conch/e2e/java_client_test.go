@@ -43,7 +43,7 @@ func includesJava(t *testing.T, from tier.Tier) bool {
 
 // TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of the newest release.
 func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
-	tier.Require(t, tier.Full, "runs the tests of the Java client again")
+	tier.Require(t, tier.Java, "runs the tests of the Java client again")
 	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
 	program := released.Newest().NeedProgram(t)
@@ -59,7 +59,7 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 // TestJavaPackageWorksInStandaloneProject installs the client, and runs a new project outside the checkout, which also has the program
 // of the README.
 func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
-	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
+	tier.Require(t, tier.Java, "builds the Java client with an empty Maven repository")
 	programs.Require(t, "mvn", "java")
 	t.Parallel()
 	ctx, project := timeoutContext(t, 20*time.Minute), t.TempDir()
@@ -94,7 +94,7 @@ func TestJavaPackageWorksInStandaloneProject(t *testing.T) {
 
 // TestJavaClientFindsCellThroughNodeThatDoesNotHostIt gives the client only a node that does not host its cell.
 func TestJavaClientFindsCellThroughNodeThatDoesNotHostIt(t *testing.T) {
-	tier.Require(t, tier.Full, "starts a cluster and a JVM")
+	tier.Require(t, tier.Java, "starts a cluster and a JVM")
 	requireJava(t)
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})

@@ -41,7 +41,7 @@ func TestJavaReadmeDependencyMatchesFrameworkTestPOM(t *testing.T) {
 // TestJavaAdaptersWorkInFrameworks runs the adapters, and the README's JUnit fixture, in an application with each
 // major version of the frameworks.
 func TestJavaAdaptersWorkInFrameworks(t *testing.T) {
-	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
+	tier.Require(t, tier.Java, "builds the Java client with an empty Maven repository")
 	testenv.RequireIdle(t, "the applications have the default TTL")
 	programs.Require(t, "mvn", "java")
 	ctx, work := timeoutContext(t, 30*time.Minute), t.TempDir()

@@ -12,7 +12,7 @@ import (
 
 // TestJobPauseAndResumeWorkAcrossLeaderFailover monitors, pauses, resumes and removes jobs, and kills the Raft leader during the pause.
 func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
-	tier.Require(t, tier.Full, "waits for several periods and a failover")
+	tier.Require(t, tier.Jobs, "waits for several periods and a failover")
 	requireShell(t)
 	t.Parallel()
 	c, dir := startThreeNodes(t), t.TempDir()

@@ -53,7 +53,7 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 }
 
 func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a session to expire")
+	tier.Require(t, tier.Jobs, "waits for a session to expire")
 	testenv.RequireSpareCPU(t, "the job must start within a TTL of 2 s")
 	s, due := newCronSite(t), anHourAgo()
 	declareLastDueTime(t, s.client, "job", due, "UTC")
@@ -131,7 +131,7 @@ func TestCronRepeatsJobWhoseFenceDatabaseIsDown(t *testing.T) {
 }
 
 func TestPrometheusAlertStaysOnForJobThatAlwaysFails(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for Prometheus")
+	tier.Require(t, tier.Jobs, "waits for Prometheus")
 	programs.Require(t, "prometheus")
 	s := newCronSite(t)
 	isFiring := s.startPrometheus()

@@ -39,7 +39,7 @@ type jwtCluster struct {
 }
 
 func startJWTCluster(t *testing.T) *jwtCluster {
-	tier.Require(t, tier.Release, "waits for JWTs and signing keys to expire")
+	tier.Require(t, tier.Clients, "waits for JWTs and signing keys to expire")
 	programs.Require(t, "bash", "curl", "jq")
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
@@ -159,7 +159,7 @@ with conch.lock("deploy/python") as lock: lock.wait_lost()`
 		{"node", []string{"node", "-e", node}, ""},
 	}
 	for _, d := range drivers {
-		if d.client == "go" || (d.client == "java" && includesJava(t, tier.Release)) {
+		if d.client == "go" || (d.client == "java" && includesJava(t, tier.Clients)) {
 			holders = append(holders, d)
 		}
 	}

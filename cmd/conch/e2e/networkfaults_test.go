@@ -50,7 +50,7 @@ var networkFaults = []networkFault{
 // TestHoldersKeepLocksDuringNetworkFaults checks that no holder with default settings loses its lock while it can reach a quorum. Every
 // row has TLS, the worst supported links between its zones, and holders of all clients and of conch lock.
 func TestHoldersKeepLocksDuringNetworkFaults(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for a TTL after each fault")
+	tier.Require(t, tier.Failover, "waits for a TTL after each fault")
 	testenv.RequireIdle(t, "the emulated links slow down if this process lacks CPU time")
 	wan.Require(t)
 	slots := make(chan struct{}, 3) // The rows mostly wait, but this process forwards their packets, and must keep time.
@@ -127,7 +127,7 @@ const lockCommandClient = "conch lock"
 func (c *distantCluster) startHolders() {
 	kinds := []clientDriver{{client: lockCommandClient, command: []string{"sh", "-c", lockCommandDriver}}}
 	for _, d := range drivers {
-		if d.isInstalled(c.t) && (d.client != "java" || includesJava(c.t, tier.Release)) {
+		if d.isInstalled(c.t) && (d.client != "java" || includesJava(c.t, tier.Failover)) {
 			kinds = append(kinds, d)
 		}
 	}

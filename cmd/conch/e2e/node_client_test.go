@@ -46,14 +46,14 @@ func TestNodeClientPassesItsUnitTests(t *testing.T) {
 
 // TestNodeClientMeetsItsDeadlines runs the tests of the Node client that need no cluster, but depend on a real TTL or timeout.
 func TestNodeClientMeetsItsDeadlines(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for timeouts")
+	tier.Require(t, tier.Clients, "waits for timeouts")
 	testenv.RequireSpareCPU(t, "the tests have short TTLs and timeouts")
 	runNodeTests(t, "deadlines/*.test.mjs", nil)
 }
 
 // TestNodeClientPassesItsIntegrationTests runs the tests of the Node client that need a cluster.
 func TestNodeClientPassesItsIntegrationTests(t *testing.T) {
-	tier.Require(t, tier.Release, "runs the clients in other languages")
+	tier.Require(t, tier.Clients, "runs the clients in other languages")
 	testenv.RequireSpareCPU(t, "the clients have the default TTL")
 	programs.Require(t, "node")
 	runNodeTests(t, "cluster/*.test.mjs", scriptEnv(startCluster(t)))
@@ -96,7 +96,7 @@ func TestNpmPackageWorksWithRequireAndImport(t *testing.T) {
 // TestNpmPackageWorksWithJestAndTypeScript checks the installed package with Jest's default setup, and with each module setting of
 // TypeScript.
 func TestNpmPackageWorksWithJestAndTypeScript(t *testing.T) {
-	tier.Require(t, tier.Full, "installs Jest and TypeScript from npm")
+	tier.Require(t, tier.Frameworks, "installs Jest and TypeScript from npm")
 	t.Parallel()
 	dir := installNodePackage(t)
 	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@30.5.2",

@@ -136,7 +136,7 @@ func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]
 // TestNoisyTenantCausesNoErrorsAndLittleDelayForOtherTenant checks that a tenant cannot harm another tenant, however it tries to use up
 // resources. The other tenant must keep its sessions, have no request rejected, and wait only slightly longer than before.
 func TestNoisyTenantCausesNoErrorsAndLittleDelayForOtherTenant(t *testing.T) {
-	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
+	tier.Require(t, tier.Cells, "saturates the CPU for over a minute")
 	testenv.RequireIdle(t, "measures the delay of requests")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})
 	must(t, err)

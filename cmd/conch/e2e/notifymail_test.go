@@ -85,7 +85,7 @@ func receiveMail(conn *textproto.Conn) (receivedMail, error) {
 
 // TestMailRecipeNamesJobAndStateInSubject runs the manual's crontab and its script send-mail, with a real mail program.
 func TestMailRecipeNamesJobAndStateInSubject(t *testing.T) {
-	tier.Require(t, tier.Release, "starts a cluster and a mail program")
+	tier.Require(t, tier.Jobs, "starts a cluster and a mail program")
 	requireShell(t)
 	programs.Require(t, "s-nail")
 	t.Parallel()

@@ -28,7 +28,7 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
 	t.Parallel()
 	workload := onceWorkload{periods: 4, calls: 60}
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Jobs) {
 		workload = onceWorkload{periods: 10, calls: 200}
 	}
 	began := callOnce(t, []string{"--every", "2s"}, `echo $CONCH_PERIOD >> began`, workload)
@@ -42,11 +42,11 @@ func TestOnceRunsAtMostOncePerPeriod(t *testing.T) {
 // TestOnceRetriesFailedJobWithoutOverlappingRuns makes the first run of each period fail. Retries must follow until one succeeds, and two
 // must never run at once.
 func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for several periods")
+	tier.Require(t, tier.Jobs, "waits for several periods")
 	testenv.RequireSpareCPU(t, "a killed run must end within a TTL of 2 s")
 	programs.Require(t, "flock")
 	workload := onceWorkload{periods: 2, calls: 60}
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.Jobs) {
 		workload = onceWorkload{periods: 4, calls: 200}
 	}
 	callOnce(t, []string{"--every", "5s", "--retry"}, `

@@ -42,21 +42,21 @@ func TestPythonClientPassesPytestSuite(t *testing.T) {
 	python := programs.Path(t, "python3-pytest")
 	t.Run("quick", func(t *testing.T) { runPytest(t, python, "not slow and not deadline and not full") })
 	t.Run("slow", func(t *testing.T) {
-		tier.Require(t, tier.Release, "interrupts calls at every line, and takes thousands of locks")
+		tier.Require(t, tier.Clients, "interrupts calls at every line, and takes thousands of locks")
 		runPytest(t, python, "slow and not deadline and not full")
 	})
 }
 
 // TestPythonClientMeetsItsDeadlines runs the tests of the Python client that depend on a real TTL or timeout.
 func TestPythonClientMeetsItsDeadlines(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for outages")
+	tier.Require(t, tier.Clients, "waits for outages")
 	testenv.RequireSpareCPU(t, "the tests have short TTLs and timeouts")
 	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 
 // TestPythonClientWorksWithFrameworks runs all of those tests with Celery, FastAPI and gevent installed.
 func TestPythonClientWorksWithFrameworks(t *testing.T) {
-	tier.Require(t, tier.Full, "installs the frameworks from PyPI")
+	tier.Require(t, tier.Frameworks, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
 	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent"), "")
 }
@@ -64,7 +64,7 @@ func TestPythonClientWorksWithFrameworks(t *testing.T) {
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the
 // repository.
 func TestPythonPackageInstallsFromGitAndInEditableMode(t *testing.T) {
-	tier.Require(t, tier.Release, "runs pip, which installs the build backend from PyPI")
+	tier.Require(t, tier.Frameworks, "runs pip, which installs the build backend from PyPI")
 	programs.Require(t, "git")
 	t.Parallel()
 	python, dir := programs.Path(t, "python3-pip"), t.TempDir()

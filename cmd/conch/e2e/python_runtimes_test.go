@@ -14,7 +14,7 @@ import (
 // TestClientsConformanceCasesPassInPythonUnderGevent runs all conformance cases with the Python client, after gevent has patched
 // everything.
 func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
-	tier.Require(t, tier.Release, "installs gevent from PyPI, and runs all client cases again")
+	tier.Require(t, tier.Frameworks, "installs gevent from PyPI, and runs all client cases again")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
@@ -22,7 +22,7 @@ func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 // TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that its README names, with the newest
 // gevent and eventlet.
 func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
-	tier.Require(t, tier.Full, "installs gevent and eventlet, and waits for locks to expire")
+	tier.Require(t, tier.Frameworks, "installs gevent and eventlet, and waits for locks to expire")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	python := installFromPyPI(t, "gevent", "eventlet", "pytest")
 	t.Run("cases", func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 // TestQuickStartRunsJobOnOneReplica follows the README, and waits for the job's first due time as its reader does.
 func TestQuickStartRunsJobOnOneReplica(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for the next minute")
+	tier.Require(t, tier.Jobs, "waits for the next minute")
 	t.Parallel()
 	page := markdownPage(t, "README.md")
 	i := exampleIndex(t, page, "conch jobs ls")

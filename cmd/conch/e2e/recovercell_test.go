@@ -71,7 +71,7 @@ func TestRecoveredCellKeepsDataAndItsOldReplicasCannotServe(t *testing.T) {
 // TestStepsPrintedByMembersRecoverRestoreAllCellsFromOneNode follows the printed steps after two of three nodes are lost, and ends with
 // three voters in both cells.
 func TestStepsPrintedByMembersRecoverRestoreAllCellsFromOneNode(t *testing.T) {
-	tier.Require(t, tier.Full, "replaces two nodes")
+	tier.Require(t, tier.Storage, "replaces two nodes")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
 	n1, lost := f.nodeNamed("n1"), f.Nodes()[1:]

@@ -49,7 +49,7 @@ granted
 // TestReleasedClientsHandOverAfterTheirStop runs a transfer, a break and a session end with each client of the newest release, against
 // nodes at today's feature level. Each client must confirm its stop, because the TTL outlasts the test.
 func TestReleasedClientsHandOverAfterTheirStop(t *testing.T) {
-	tier.Require(t, tier.Release, "builds a program with the released Go client")
+	tier.Require(t, tier.Upgrades, "builds a program with the released Go client")
 	release := released.Newest()
 	run := conformanceRun{clients: filepath.Join(release.NeedSource(t), "clients")}
 	if includesJava(t, tier.Quick) {

@@ -21,7 +21,7 @@ import (
 // TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod has a released conch once with --every and today's with --cron call the
 // same jobs, on the released server and on today's.
 func TestReleasedAndCurrentOnceCommandsRunSharedJobOncePerPeriod(t *testing.T) {
-	tier.Require(t, tier.Release, "runs released commands and servers")
+	tier.Require(t, tier.Upgrades, "runs released commands and servers")
 	t.Parallel()
 	old := released.Newest().NeedProgram(t)
 	for name, server := range map[string]string{"released server": old, "today's server": binary} {

@@ -102,7 +102,7 @@ func TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults(t *testing.T) {
 			name := fmt.Sprintf("%s on n%d", fault.name, position+1)
 			t.Run(name, func(t *testing.T) {
 				if !slices.Contains(ciRestartDrillRows, name) {
-					tier.Require(t, tier.Full, "starts a cluster for each fault and node")
+					tier.Require(t, tier.Nodes, "starts a cluster for each fault and node")
 				}
 				d := startRestartDrill(t, fault, position)
 				fault.plant(d)

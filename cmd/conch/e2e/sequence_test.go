@@ -100,7 +100,7 @@ func TestProceduresInAnyOrderKeepURLsLocksAndPermissions(t *testing.T) {
 	selected, err := strconv.ParseUint(cmp.Or(os.Getenv("RAPID_SEED"), "1"), 10, 64)
 	must(t, err)
 	seeds := []uint64{selected}
-	if tier.Includes(tier.Release) {
+	if tier.Includes(tier.Nodes) {
 		seeds = append(seeds, keptSequenceSeeds...)
 	}
 	slices.Sort(seeds)

@@ -168,7 +168,7 @@ func TestShardWorkersRunOnlyWithPermissionWhenAuthIsEnabled(t *testing.T) {
 }
 
 func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
-	tier.Require(t, tier.Release, "it builds a release")
+	tier.Require(t, tier.Upgrades, "it builds a release")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: released.Newest().NeedProgram(t), Dir: t.TempDir()})
 	must(t, err)
@@ -178,7 +178,7 @@ func TestShardsMoveBetweenWorkersOnReleasedServer(t *testing.T) {
 }
 
 func TestStatusWarnsOfShardsLeftUnownedByLockQuota(t *testing.T) {
-	tier.Require(t, tier.Full, "it waits for a warning and a backoff")
+	tier.Require(t, tier.Jobs, "it waits for a warning and a backoff")
 	t.Parallel()
 	g := newShardGroup(t, startCluster(t))
 	g.conch("auth enable --out admin.token")

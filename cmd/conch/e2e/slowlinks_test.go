@@ -53,7 +53,7 @@ func countInLog(t *testing.T, n *cluster.Node, text string) int {
 // TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss writes the largest value from every site, with TLS, authentication and
 // default timeouts, while every site holds a lock in that cell and in another.
 func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
-	tier.Require(t, tier.Full, "needs an idle machine, because any pause causes an election")
+	tier.Require(t, tier.Nodes, "needs an idle machine, because any pause causes an election")
 	testenv.RequireIdle(t, "holders must keep locks with the default TTL")
 	s := prepareSites(t, 3, wan.Link{Latency: 75 * time.Millisecond, BitsPerSecond: 10e6, Loss: 0.001})
 	s.enableTLS()
@@ -111,7 +111,7 @@ func TestLargeWritesOnSlowLinksCauseNoLeaderChangeOrLockLoss(t *testing.T) {
 }
 
 func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
-	tier.Require(t, tier.Release, "sends a large value over a slow link")
+	tier.Require(t, tier.Nodes, "sends a large value over a slow link")
 	testenv.RequireSpareCPU(t, "the holder must keep a lock with a TTL of 5 s")
 	s := prepareSites(t, 3, wan.Link{Latency: 10 * time.Millisecond, BitsPerSecond: 5e6})
 	s.startNodes(s.Nodes()...)
@@ -131,7 +131,7 @@ func TestLargeWriteThatDelaysKeepAlivesIsLogged(t *testing.T) {
 
 // TestLargeWritesReplicateBetweenReleasedAndCurrentNodes replicates large values in both directions between two versions.
 func TestLargeWritesReplicateBetweenReleasedAndCurrentNodes(t *testing.T) {
-	tier.Require(t, tier.Release, "replicates large values between two versions")
+	tier.Require(t, tier.Upgrades, "replicates large values between two versions")
 	r := released.Newest()
 	old := r.NeedProgram(t)
 	s := prepareSites(t, 3, wan.Link{Latency: 15 * time.Millisecond})

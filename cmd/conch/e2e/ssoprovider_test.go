@@ -128,7 +128,7 @@ func fetchBody(
 // TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider runs single sign-on against oidc-provider, which rotates refresh tokens and
 // revokes a login if one is reused.
 func TestSSOLoginSurvivesRefreshTokenRotationOfRealOIDCProvider(t *testing.T) {
-	tier.Require(t, tier.Full, "installs oidc-provider from npm")
+	tier.Require(t, tier.Frameworks, "installs oidc-provider from npm")
 	requireShell(t)
 	programs.Require(t, "npm")
 	t.Parallel()

@@ -145,7 +145,7 @@ func TestNodeWithBadDataOrSettingsExitsWithReasonAtStartup(t *testing.T) {
 // TestClientReportsUnreachableEndpoints checks that a client that cannot reach any node promptly reports which endpoints it tried
 // and why each failed.
 func TestClientReportsUnreachableEndpoints(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for timeouts")
+	tier.Require(t, tier.Failover, "waits for timeouts")
 	testenv.RequireSpareCPU(t, "commands must end soon after their --timeout")
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections and never responds.
 	if err != nil {

@@ -44,7 +44,7 @@ var programLanguages = []programLanguage{
 // "exit_stack.py 1.6.0: the reason". A line that begins with "#" is a comment. If a program differs from the
 // release, a file such as exit_stack.py.out has its expected output.
 func TestUserProgramsBehaveTheSameWithCurrentAndReleasedClients(t *testing.T) {
-	tier.Require(t, tier.Release, "runs every program with released clients too")
+	tier.Require(t, tier.Upgrades, "runs every program with released clients too")
 	t.Parallel()
 	for _, language := range programLanguages {
 		t.Run(language.client, func(t *testing.T) {

@@ -82,7 +82,7 @@ func TestViewsFitTheirWindow(t *testing.T) {
 		[]string{long, "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
 	})
 	sizes := []windowSize{phone, {720, 900, false}, {1280, 800, false}}
-	if !tier.Includes(tier.Full) {
+	if !tier.Includes(tier.WebUI) {
 		sizes = sizes[:2]
 	}
 	for _, s := range sizes {

@@ -11,7 +11,7 @@ import (
 
 // TestFencingGuideAdviceWorks follows the advice of the fencing pages for paused programs, poolers and deployments.
 func TestFencingGuideAdviceWorks(t *testing.T) {
-	tier.Require(t, tier.Release, "it installs Django")
+	tier.Require(t, tier.SQL, "it installs Django")
 	t.Parallel()
 	rig, python := startFenceRig(t), t.TempDir()
 	pipInstall("psycopg[binary]", "django")(t, python)

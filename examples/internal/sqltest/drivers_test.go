@@ -59,31 +59,31 @@ func driverRows() []driverRow {
 	return []driverRow{
 		{name: "psql", tier: tier.CI, command: `"$SOURCES/deposit.sh" $URL $AMOUNT`},
 		{name: "psycopg", tier: tier.CI, install: psycopg, command: pythonClient + "psycopg $URL $AMOUNT"},
-		{name: "Django", tier: tier.Full, install: django, command: pythonClient + "django $URL $AMOUNT"},
-		{name: "node-postgres", tier: tier.Full, install: requireNodeModules, command: nodeClient + "pg $URL $AMOUNT"},
-		{name: "postgres.js", tier: tier.Full, install: requireNodeModules, command: nodeClient + "postgres $URL $AMOUNT"},
-		{name: "pgx", tier: tier.Full, install: buildGoClient, command: goClient + "pgx $URL?default_query_exec_mode=exec $AMOUNT"},
-		{name: "lib/pq", tier: tier.Full, install: buildGoClient, command: goClient + "postgres $URL?sslmode=disable $AMOUNT"},
+		{name: "Django", tier: tier.SQL, install: django, command: pythonClient + "django $URL $AMOUNT"},
+		{name: "node-postgres", tier: tier.SQL, install: requireNodeModules, command: nodeClient + "pg $URL $AMOUNT"},
+		{name: "postgres.js", tier: tier.SQL, install: requireNodeModules, command: nodeClient + "postgres $URL $AMOUNT"},
+		{name: "pgx", tier: tier.SQL, install: buildGoClient, command: goClient + "pgx $URL?default_query_exec_mode=exec $AMOUNT"},
+		{name: "lib/pq", tier: tier.SQL, install: buildGoClient, command: goClient + "postgres $URL?sslmode=disable $AMOUNT"},
 		{
-			name: "asyncpg", tier: tier.Full, install: pipInstall("asyncpg"), command: pythonClient + "asyncpg $URL $AMOUNT",
+			name: "asyncpg", tier: tier.SQL, install: pipInstall("asyncpg"), command: pythonClient + "asyncpg $URL $AMOUNT",
 			direct: asyncpg, pooled: asyncpg,
 		},
 		{
-			name: "SQLAlchemy with asyncpg", tier: tier.Full, install: pipInstall("sqlalchemy[asyncio]", "asyncpg"),
+			name: "SQLAlchemy with asyncpg", tier: tier.SQL, install: pipInstall("sqlalchemy[asyncio]", "asyncpg"),
 			command: pythonClient + "sqlalchemy $URL $AMOUNT", direct: sqlalchemy, pooled: sqlalchemy,
 		},
 		{
-			name: "pg8000", tier: tier.Full, install: pipInstall("pg8000"), command: pythonClient + "pg8000 $URL $AMOUNT",
+			name: "pg8000", tier: tier.SQL, install: pipInstall("pg8000"), command: pythonClient + "pg8000 $URL $AMOUNT",
 			direct: pg8000, pooled: pg8000,
 		},
-		{name: "JDBC", tier: tier.Full, install: installJDBC, command: javaClient + "$URL $AMOUNT", direct: jdbc, pooled: jdbc},
+		{name: "JDBC", tier: tier.SQL, install: installJDBC, command: javaClient + "$URL $AMOUNT", direct: jdbc, pooled: jdbc},
 		{
-			name: "Django with its own `options`", tier: tier.Full, install: django,
+			name: "Django with its own `options`", tier: tier.SQL, install: django,
 			command: pythonClient + "django $URL $AMOUNT 'options=-c statement_timeout=1min'",
 			pooled:  driverChange{text: "PgBouncer rejects the options, with or without Conch", failure: "unsupported startup parameter"},
 		},
 		{
-			name: "psycopg with its own application name", tier: tier.Full, install: psycopg,
+			name: "psycopg with its own application name", tier: tier.SQL, install: psycopg,
 			command: pythonClient + "psycopg $URL $AMOUNT application_name=billing",
 			pooled:  driverChange{"remove the name", pythonClient + "psycopg $URL $AMOUNT", withoutToken},
 		},
@@ -144,7 +144,7 @@ func TestFencingWorksWithEachDriverDirectlyAndThroughPgBouncer(t *testing.T) {
 			})
 			t.Run("pooled", func(t *testing.T) {
 				if row.install != nil {
-					tier.Require(t, tier.Full, "psql covers the pooler in CI")
+					tier.Require(t, tier.SQL, "psql covers the pooler in CI")
 				}
 				b := rig.newBank(t).with(env...)
 				testDriver(t, b, b.startPooler(t, "application_name_add_host = 1"), row.command, row.pooled)

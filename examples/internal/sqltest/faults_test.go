@@ -238,7 +238,7 @@ func TestDocumentedS3FencingNeverReportsFalseSuccessOnFaults(t *testing.T) {
 }
 
 func TestDocumentedPostgresFencingNeverReportsFalseSuccessOnFaults(t *testing.T) {
-	tier.Require(t, tier.Full, "it starts each program some twenty times")
+	tier.Require(t, tier.SQL, "it starts each program some twenty times")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)

@@ -262,7 +262,7 @@ func testCrontab(t *testing.T, b bank) {
 	b.expect(t, "conch cron crontab --run deposits", 0, "")
 	b.wantBalance(t, 101)
 	t.Run("scheduled", func(t *testing.T) {
-		tier.Require(t, tier.Full, "waits for the next minute")
+		tier.Require(t, tier.SQL, "waits for the next minute")
 		scheduler := b.start(t, "conch cron crontab")
 		scheduler.await(t, "deposits: succeeded")
 		scheduler.signal(t, syscall.SIGTERM)

@@ -20,7 +20,7 @@ func (s shell) mustFail(t *testing.T, script, want string) {
 
 // TestPostgresFencingGuideCommandsWork runs the commands of the fencing guide and its reference, from the installation to the removal.
 func TestPostgresFencingGuideCommandsWork(t *testing.T) {
-	tier.Require(t, tier.Full, "it starts a server and a cluster")
+	tier.Require(t, tier.SQL, "it starts a server and a cluster")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)

@@ -181,7 +181,7 @@ func wantStale(t *testing.T, db *sql.DB, table string) {
 }
 
 func TestFenceHoldsOrWarnsAfterEachEventOfADatabase(t *testing.T) {
-	tier.Require(t, tier.Release, "it creates a database for each event")
+	tier.Require(t, tier.SQL, "it creates a database for each event")
 	t.Parallel()
 	rig := startLifeRig(t)
 	for _, e := range lifeEvents {
@@ -239,7 +239,7 @@ func (e lifeEvent) run(t *testing.T, b bank) {
 }
 
 func TestFencedHoldersOutlastRestartAndFailover(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for the periodic check of the fences")
+	tier.Require(t, tier.SQL, "it waits for the periodic check of the fences")
 	t.Parallel()
 	b := startLifeRig(t).newLifeBank(t, plainAccount)
 	execAll(t, b.db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'orders/*')",
@@ -278,7 +278,7 @@ func TestFencedHoldersOutlastRestartAndFailover(t *testing.T) {
 }
 
 func TestAdvancesWaitForARestoreToFinish(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for the periodic check of the fences")
+	tier.Require(t, tier.SQL, "it waits for the periodic check of the fences")
 	t.Parallel()
 	b := startLifeRig(t).newLifeBank(t, plainAccount)
 	execAll(t, b.db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'orders')",

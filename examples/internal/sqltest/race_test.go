@@ -247,7 +247,7 @@ func TestFenceAdmitsNoStaleWriteDuringConcurrentTakeovers(t *testing.T) {
 	server := startPostgres(t)
 	script := server.fenceScript(t)
 	takeovers, methods := 3, []advanceMethod{advanceBySQL}
-	if tier.Includes(tier.Full) {
+	if tier.Includes(tier.SQL) {
 		takeovers, methods = 20, []advanceMethod{advanceBySQL, advanceByGo, advanceByStatements, advanceByCheck}
 	}
 	for _, isolation := range isolationLevels {
@@ -273,7 +273,7 @@ func TestFenceAdmitsNoStaleWriteDuringConcurrentTakeovers(t *testing.T) {
 
 // Each case removes one safeguard from the script, and the race must notice.
 func TestTakeoverStressTestDetectsRemovedSafeguards(t *testing.T) {
-	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
+	tier.Require(t, tier.SQL, "it keeps a server busy for several seconds")
 	t.Parallel()
 	server := startPostgres(t)
 	script := server.fenceScript(t)

@@ -56,7 +56,7 @@ func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 					runPostgresTraps(t, server, traps, setUp)
 					if r.AtLeast("1.3.0") {
 						t.Run("routines", func(t *testing.T) {
-							tier.Require(t, tier.Release, "it creates a database for each script")
+							tier.Require(t, tier.SQL, "it creates a database for each script")
 							routines := maps.Clone(routineTraps)
 							if name != "upgraded" { // A released conch_fence_protect replaces the lock of a table.
 								delete(routines, "a table has one lock")
@@ -82,7 +82,7 @@ const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
 
 // The script is upgraded, and later rolled back, while holders write and take over.
 func TestFenceLosesNoUpdateDuringSchemaUpgradeAndRollback(t *testing.T) {
-	tier.Require(t, tier.Release, "it keeps a server busy for several seconds")
+	tier.Require(t, tier.SQL, "it keeps a server busy for several seconds")
 	server := startPostgres(t)
 	changeSchemaUnderLoad(t, server, releasedFenceScript(t, released.Newest()))
 }
@@ -105,7 +105,7 @@ func changeSchemaUnderLoad(t *testing.T, server *pgServer, script string) {
 }
 
 func TestBlockedFenceSchemaUpgradeLeavesProtectedTableWritable(t *testing.T) {
-	tier.Require(t, tier.Release, "it waits for a timeout of 5 s")
+	tier.Require(t, tier.SQL, "it waits for a timeout of 5 s")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)

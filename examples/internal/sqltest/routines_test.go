@@ -221,7 +221,7 @@ func followHint(t *testing.T, db *sql.DB, statement, code string) string {
 }
 
 func TestFenceErrorsSuggestWorkingRemedies(t *testing.T) {
-	tier.Require(t, tier.Full, "it starts its own server")
+	tier.Require(t, tier.SQL, "it starts its own server")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)

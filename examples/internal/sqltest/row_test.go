@@ -23,7 +23,7 @@ const (
 )
 
 func TestRowRecipeRejectsPausedHolderInPostgres(t *testing.T) {
-	tier.Require(t, tier.Release, "waits for sessions to expire")
+	tier.Require(t, tier.SQL, "waits for sessions to expire")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)

@@ -18,7 +18,7 @@ import (
 // Lease. The elected manager must stay the leader when the cell's leader node is killed, and the other manager must take over when the
 // elected manager is killed. Each manager must act on the stored objects.
 func TestControllerManagerKeepsLeaseOnConchFailoverAndLosesItWhenKilled(t *testing.T) {
-	tier.Require(t, tier.Full, "a stall of a few seconds ends the lease of a controller manager")
+	tier.Require(t, tier.Compat, "a stall of a few seconds ends the lease of a controller manager")
 	s := sharedControlPlane(t)
 	path := programs.Path(t, "kube-controller-manager")
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)

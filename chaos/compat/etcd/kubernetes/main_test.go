@@ -104,7 +104,7 @@ func (p *process) logTail() string {
 // sharedControlPlane returns the control plane that all tests share. Each test uses its own names, so no test needs to clean up.
 func sharedControlPlane(t *testing.T) *controlPlane {
 	t.Helper()
-	tier.Require(t, tier.Release, "runs a Kubernetes control plane")
+	tier.Require(t, tier.Compat, "runs a Kubernetes control plane")
 	path := programs.Path(t, "kube-apiserver")
 	s, err := startControlPlaneOnce(path)
 	if err != nil {

@@ -87,7 +87,7 @@ func forEachParallel(t *testing.T, n int, f func(i int) error) {
 // TestLargeListPagesShareARevisionAndSelectorDeletesSubset lists many objects in pages that all have the same revision, and deletes some
 // objects by a selector.
 func TestLargeListPagesShareARevisionAndSelectorDeletesSubset(t *testing.T) {
-	tier.Require(t, tier.Full, "stores thousands of objects")
+	tier.Require(t, tier.Compat, "stores thousands of objects")
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "many")
 	filler := strings.Repeat("x", payloadBytes)
