@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/mod/modfile"
 	"golang.org/x/mod/module"
@@ -70,6 +71,35 @@ func gocronRequirement(source string) (goModule, error) {
 		return m, err
 	}
 	return goModule{}, fmt.Errorf("%s does not require %s", name, rootModule)
+}
+
+// requireCurrentSDK checks that users of sdk/gocron alone get the fixes of this version: no package that sdk/gocron imports has changed
+// since the commit that it requires.
+func requireCurrentSDK(clone string) error {
+	clone, err := filepath.Abs(clone)
+	if err != nil {
+		return err
+	}
+	required, err := gocronRequirement(clone)
+	if err != nil {
+		return err
+	}
+	imported, err := commandOutput("go", "list", "-C", filepath.Join(clone, gocronDir), "-deps", ".")
+	if err != nil {
+		return err
+	}
+	diff := []string{"-C", clone, "diff", "--name-only", required.revision, "HEAD", "--", ":!*_test.go", ":!" + gocronDir}
+	for importPath := range strings.FieldsSeq(imported) {
+		if dir, ok := strings.CutPrefix(importPath, rootModule+"/"); ok {
+			diff = append(diff, ":(glob)"+dir+"/*.go")
+		}
+	}
+	changed, err := commandOutput("git", diff...)
+	if err == nil && changed != "" {
+		err = fmt.Errorf("sdk/gocron requires the commit %s, but these files have changed since: run make pin-sdk, and commit\n%s",
+			required.revision, changed)
+	}
+	return err
 }
 
 func (m goModule) path() string { return path.Join(rootModule, m.dir) }

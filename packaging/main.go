@@ -30,6 +30,9 @@ func main() {
 	if err == nil && *whole {
 		err = requireCurrentTimeZones()
 	}
+	if err == nil && *whole {
+		err = requireCurrentSDK("..")
+	}
 	if err == nil {
 		err = buildArtifacts(*out, wanted, *whole, *version, exportCommit)
 	}

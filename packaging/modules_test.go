@@ -116,18 +116,3 @@ cp go.mod first.mod; cp go.sum first.sum
 	runBash(t, proxy, `tar xzf "$FROM"`, "FROM="+archive)
 	runBash(t, user, download+"mv first.mod go.mod; mv first.sum go.sum\n"+download, isolatedGoEnv(t, "file://"+proxy+"/goproxy")...)
 }
-
-// TestGocronModuleRequiresCurrentSDK checks that users of sdk/gocron alone get the fixes of this version.
-func TestGocronModuleRequiresCurrentSDK(t *testing.T) {
-	tier.Require(t, tier.Packaging, "the requirement is raised before a release")
-	required, err := gocronRequirement("..")
-	must(t, err)
-	changed := runBash(t, "..", `set -o pipefail
-dirs=$(go -C sdk/gocron list -deps . | sed -n "\#/sdk/gocron#d; s#^$MODULE/##p")
-for dir in ${dirs:?}; do
-	git diff --name-only "$REVISION" HEAD -- ":(glob)$dir/*.go" ':!*_test.go' | sed 's/^/changed: /'
-done`, "REVISION="+required.revision, "MODULE="+rootModule)
-	if strings.Contains(changed, "changed: ") {
-		t.Errorf("sdk/gocron/go.mod requires the outdated commit %s: run make pin-sdk, and commit\n%s", required.revision, changed)
-	}
-}

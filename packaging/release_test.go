@@ -302,6 +302,22 @@ func TestReleaseRejectsUncommittedChanges(t *testing.T) {
 	}
 }
 
+func TestReleaseRejectsGocronThatRequiresOutdatedSDK(t *testing.T) {
+	programs.Require(t, "git")
+	clone, env := t.TempDir(), []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull, "MODULE=" + rootModule}
+	const commit = "\ngit add .; git -c user.name=a -c user.email=a@example.com commit --quiet -m a\n"
+	runBash(t, clone, `git init --quiet; mkdir -p sdk/gocron; echo "module $MODULE" >go.mod; echo 'package sdk' >sdk/sdk.go`+commit+`
+printf 'module %s\nrequire %s v0.0.0-20200101000000-%.12s\nreplace %s => ../..\n' \
+	$MODULE/sdk/gocron $MODULE $(git rev-parse HEAD) $MODULE >sdk/gocron/go.mod
+echo "package gocron; import _ \"$MODULE/sdk\"" >sdk/gocron/gocron.go
+echo 'package sdk' >sdk/sdk_test.go`+commit, env...)
+	must(t, requireCurrentSDK(clone))
+	runBash(t, clone, "echo 'const Fixed = true' >>sdk/sdk.go"+commit, env...)
+	if err := requireCurrentSDK(clone); err == nil || !strings.Contains(err.Error(), "make pin-sdk, and commit\nsdk/sdk.go") {
+		t.Errorf("requireCurrentSDK returned %v after a change of the SDK, want an error with the remedy and the file", err)
+	}
+}
+
 // TestInvalidSigningKeyIsRejected checks that a key that cannot sign is rejected before anything is built.
 func TestInvalidSigningKeyIsRejected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
