@@ -22,16 +22,17 @@ func Command(args []string) int {
 	seeds := f.Int("seeds", 300, "how many seeds of the simulation a bug may survive")
 	first := f.Bool("first", false, "stop at the first test that finds each bug")
 	simulationOnly := f.Bool("simulation", false, "run only the simulation")
-	in := tier.Nodes
+	length := f.Duration("for", 0, "start no further bug after this time (default no limit)")
+	var in tier.Tier
 	f.Func("tier", "run only the tests of a `tier`, quick or ci, to count the bugs that it finds by itself", func(name string) (err error) {
 		in, err = tier.Parse(name)
-		if in.IsSuite() {
+		if err != nil || in.IsSuite() {
 			return errors.New("must be quick or ci")
 		}
 		return err
 	})
 	_ = f.Parse(args) // Parse exits on an error.
-	if *simulationOnly && in != tier.Nodes {
+	if *simulationOnly && in != "" {
 		fmt.Fprintln(os.Stderr, "chaos planted: -simulation cannot be combined with -tier")
 		return 2
 	}
@@ -42,6 +43,9 @@ func Command(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	r := &runner{seeds: *seeds, stopAtFirst: *first, simulationOnly: *simulationOnly, tier: in, out: os.Stdout, layers: map[string]*layer{}}
+	if *length > 0 {
+		r.deadline = time.Now().Add(*length)
+	}
 	survivors, err := runPlantedBugs(ctx, r, *names)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "chaos planted: %v\n", err)
@@ -93,7 +97,7 @@ func runPlantedBugs(ctx context.Context, r *runner, names string) (survivors []b
 			survivors = append(survivors, res.bug)
 		}
 	}
-	fmt.Printf("\n%d bugs in %v: the simulation found %d, with damaged files %d, tests %d, and %d survived\n",
-		len(results), time.Since(start).Round(time.Second), simulated, extra, tested, len(survivors))
+	fmt.Printf("\n%d of %d bugs in %v: the simulation found %d, with damaged files %d, tests %d, and %d survived\n",
+		len(results), len(bugs), time.Since(start).Round(time.Second), simulated, extra, tested, len(survivors))
 	return survivors, nil
 }

@@ -17,6 +17,7 @@
 //	go run ./chaos planted                            all bugs, one line each
 //	go run ./chaos planted -bugs vote-not-written,…   only these bugs
 //	go run ./chaos planted -first                     stop at the first test that finds each bug
+//	go run ./chaos planted -for 10m                   as many bugs as fit into ten minutes
 //	go run ./chaos planted -simulation                only the simulation
 //	go run ./chaos planted -tier quick                only the tests of make test; ci selects the tests of CI
 //

@@ -1,6 +1,7 @@
 package planted
 
 import (
+	"cmp"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -63,7 +64,7 @@ func (r *runner) buildTestLayer(p *goPackage) (*layer, error) {
 		program: filepath.Join(r.binDir, strings.ReplaceAll(p.relativePath(), "/", "-")+".test"),
 		timeout: 10 * time.Minute,
 		args:    []string{"-test.failfast", "-test.timeout", "5m"},
-		tier:    tier.CI, // The tests of longer tiers do not fit into the timeout.
+		tier:    cmp.Or(r.tier, tier.CI), // The tests of the suites do not fit into the timeout.
 	}
 	if p.testsImport("pgregory.net/rapid") {
 		l.args = append(l.args, "-rapid.seed", "1", "-rapid.nofailfile", "-rapid.shrinktime", "1s")

@@ -28,10 +28,10 @@ func TestCodeImportersAreListedSeparatelyFromTestOnlyImporters(t *testing.T) {
 
 // TestSimulationFindsSampleOfPlantedBugs enables a few bugs that the simulation finds immediately.
 func TestSimulationFindsSampleOfPlantedBugs(t *testing.T) {
-	tier.Require(t, tier.Nodes, "it builds the simulation with the bugs in it")
+	tier.Require(t, tier.Storage, "it builds the simulation with the bugs in it")
 	t.Chdir("../..")
 	var out bytes.Buffer
-	r := &runner{binDir: t.TempDir(), seeds: 20, simulationOnly: true, tier: tier.Nodes, out: &out, layers: map[string]*layer{}}
+	r := &runner{binDir: t.TempDir(), seeds: 20, simulationOnly: true, out: &out, layers: map[string]*layer{}}
 	if err := r.prepareBuild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestNameOfFailedSeedOrTestIsExtractedFromTestOutput(t *testing.T) {
 }
 
 func TestAllPackagesCompileWithPlantedBugs(t *testing.T) {
-	tier.Require(t, tier.Nodes, "it builds every package with the bugs in it")
+	tier.Require(t, tier.Storage, "it builds every package with the bugs in it")
 	t.Chdir("../..")
 	r := &runner{binDir: t.TempDir()}
 	if err := r.prepareBuild(t.Context()); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/planted/bug"
@@ -17,7 +18,8 @@ type runner struct {
 	seeds          int       // The number of simulation seeds for each bug.
 	stopAtFirst    bool      // Stop at the first finding for each bug.
 	simulationOnly bool      // Run no package tests.
-	tier           tier.Tier // Below the full tier, only the tests of this tier run, without additional seeds of the simulation.
+	tier           tier.Tier // If it is set, only the tests of this tier run, without additional seeds of the simulation.
+	deadline       time.Time // If it is set, the search for a bug begins only before this time.
 	out            io.Writer
 
 	flags       []string // The go build flags that apply bugs.diff.
@@ -95,7 +97,7 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/placementsim"))
 	}
 	simulation := packageAt(r.packages, "chaos/sim")
-	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Nodes
+	simulated, searches := slices.Contains(others, simulation), r.tier == ""
 	if simulated && !searches { // The simulation's tests run some seeds, which find the most bugs.
 		others = slices.Insert(slices.DeleteFunc(others, func(p *goPackage) bool { return p == simulation }), 0, simulation)
 	}
@@ -122,6 +124,9 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 func (r *runner) searchForBugs(ctx context.Context, bugs []bug.Bug) ([]*bugResult, error) {
 	var results []*bugResult
 	for _, b := range bugs {
+		if !r.deadline.IsZero() && time.Now().After(r.deadline) {
+			break
+		}
 		res, err := r.searchForBug(ctx, b)
 		if err != nil {
 			return results, err
