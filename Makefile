@@ -1,8 +1,8 @@
 # make demo   runs a batch job under a lock, and kills the Raft leader meanwhile
-# make test   sets up and runs the quick test tier; it needs only Go
+# make test   sets up and runs the quick tests; it needs only Go
 # make help   lists the other targets
 #
-# docs/development/testing.md describes the test tiers. testkit/runner/plan.go lists their steps.
+# docs/development/testing.md describes the gate, the suites and the searches. testkit/runner lists their steps.
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := build
@@ -20,10 +20,10 @@ USER_GOFLAGS := $(strip $(subst $(BUILD_FLAGS),,$(shell go env GOFLAGS)))
 export GOFLAGS := $(BUILD_FLAGS) $(USER_GOFLAGS)
 package release: GOFLAGS := $(USER_GOFLAGS)
 
-.PHONY: help build examples test release-check full vet vet-platforms build-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
+.PHONY: help build examples test suite search vet vet-platforms build-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-smoke java-client java-all clean
+	chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-smoke java-client java-all clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -38,17 +38,19 @@ examples: build ## build the examples
 
 TIER := quick
 STEPS :=
+SEARCH :=
 # For root: this user runs the tests that do not need root. The user must own the repository.
 TEST_USER :=
 
-test: ## run the quick test tier; TIER=ci runs the steps of CI, STEPS=unit runs one step
-	@go run ./testkit/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)'
+test: ## run the quick tests; TIER=ci runs the steps of CI, STEPS=unit runs one step
+	@go run ./testkit/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)' $(if $(SEARCH),-search '$(SEARCH)' -for '$(FOR)')
 
-release-check: ## say whether this commit can ship; needs root, and resumes after the steps that have passed
-	@.ci/run TIER=release STEPS='$(STEPS)'
+suite: ## install what the suite NAME=clients needs, and run it; needs root
+	@.ci/run TIER='$(or $(NAME),$(error NAME is missing: docs/development/testing.md lists the suites))'
 
-full: ## the nightly search: every test, every planted bug, and CHAOS=45m of faults; needs root
-	@.ci/run TIER=full STEPS='$(STEPS)'
+search: FOR := 45m
+search: ## look for new bugs with NAME=seeds, faults or planted, for FOR=45m; needs root
+	@.ci/run SEARCH='$(or $(NAME),$(error NAME is missing: must be seeds, faults or planted))' FOR='$(FOR)'
 
 # each-module runs a command in the given modules, and fails at the end if it failed in any.
 each-module = @status=0; for module in $(1); do (cd $$module && $(2)) || { echo "failed in $$module"; status=1; }; done; exit $$status
@@ -153,11 +155,6 @@ example-terraform: examples ## state locking for two concurrent runs; needs Open
 # ---- longer runs --------------------------------------------------------------
 
 # go run ./chaos lists the ways of breaking Conch; chaos/README.md explains them.
-CHAOS := 45m
-
-full-chaos:
-	go run ./chaos all -for $(CHAOS)
-
 chaos: ## inject all kinds of faults for ten minutes; writes a report to reports/
 	go run ./chaos all
 

@@ -20,12 +20,24 @@ is_installed() {
 	return 1
 }
 
-# missing_packages TIERS SOURCE prints the packages of one source that the tiers need and this machine lacks. It prints all packages
+# is_needed TIER PATTERNS reports whether a tier needs a program with the given column of tiers.
+is_needed() {
+	local pattern patterns
+	IFS=, read -ra patterns <<<"$2"
+	for pattern in "${patterns[@]}"; do
+		# shellcheck disable=SC2053 # The pattern may have a wildcard.
+		[[ $pattern != ci && $1 != $pattern ]] || return 0
+	done
+	return 1
+}
+
+# missing_packages TIER SOURCE prints the packages of one source that a tier needs and this machine lacks. It prints all packages
 # of PyPI, because a module of another Python does not replace them.
 missing_packages() {
-	local name first_tier source packages rest places
-	while read -r name first_tier source packages rest; do
-		[[ $name != '#'* && $source == "$2" && " $1 " == *" $first_tier "* ]] || continue
+	local name tiers source packages rest places
+	while read -r name tiers source packages rest; do
+		[[ $name != '#'* && $source == "$2" ]] || continue
+		is_needed "$1" "$tiers" || continue
 		read -ra places <<<"${rest:-$name}"
 		if [ "$source" = pypi ] || ! is_installed "${places[@]}" </dev/null; then
 			tr , '\n' <<<"$packages"
@@ -66,19 +78,36 @@ install_conda() {
 	"$micromamba" "$action" -q -y -p "$prefix" -c conda-forge "$@" >/dev/null
 }
 
-# install_programs TIERS MICROMAMBA PREFIX installs what the tiers need, and sets PATH and the variables of programs.txt.
+# check_version PROGRAM OUTPUT ends the script unless the version in a program's output has the major version of programs.txt.
+check_version() {
+	local version=${2##*[ v]} wanted
+	wanted=$(awk -v name="$1" '$1 == name { sub(/.*=/, "", $4); print $4 }' testkit/programs/programs.txt)
+	if [ "${version%%.*}" != "$wanted" ]; then
+		echo "ci: $1 has the version $version, but the tests need $wanted: put that version first on the PATH, or take $1 off the PATH" >&2
+		exit 1
+	fi
+}
+
+# check_versions checks Node and the JDK, which a machine often has in another version.
+check_versions() {
+	check_version node "$(as_tester node --version)"
+	check_version javac "$(as_tester javac --version)"
+}
+
+# install_programs TIER MICROMAMBA PREFIX installs what a tier needs, and sets PATH and the variables of programs.txt.
 install_programs() {
-	local tiers=$1 micromamba=$2 prefix=$3 missing
+	local tier=$1 micromamba=$2 prefix=$3 missing
 	# The prefix is not on the PATH yet, so that a program that came with a conda-forge package does not pass for Debian's.
-	mapfile -t missing < <(missing_packages "$tiers" debian)
+	mapfile -t missing < <(missing_packages "$tier" debian)
 	[ "${#missing[@]}" = 0 ] || install_debian "${missing[@]}"
 
 	PATH=$PATH:$prefix/bin
-	mapfile -t missing < <(missing_packages "$tiers" conda)
+	mapfile -t missing < <(missing_packages "$tier" conda)
 	[ "${#missing[@]}" = 0 ] || install_conda "$micromamba" "$prefix" "${missing[@]}"
+	check_versions
 	[ ! -x "$prefix/bin/prometheus" ] || export KUBERNETES_PROMETHEUS=${KUBERNETES_PROMETHEUS:-$prefix/bin/prometheus}
 
-	mapfile -t missing < <(missing_packages "$tiers" pypi)
+	mapfile -t missing < <(missing_packages "$tier" pypi)
 	"python$(<.python-version)" -m venv "$prefix-python"
 	"$prefix-python/bin/pip" install -q --disable-pip-version-check "${missing[@]}"
 	PATH=$prefix-python/bin:$PATH

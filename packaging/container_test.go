@@ -16,7 +16,6 @@ import (
 
 	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testenv"
-	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // basePackages are the packages that the containers have beyond a minimal Debian. ifupdown takes the network down at shutdown.
@@ -73,7 +72,6 @@ type machine struct {
 // bootMachines boots machines with the addresses 10.0.0.1, 10.0.0.2 and so on, in a network that has no other hosts.
 func bootMachines(t *testing.T, count int) []*machine {
 	t.Helper()
-	tier.Require(t, tier.Containers, "boots containers")
 	programs.Require(t, "debootstrap", "systemd-nspawn", "ip", "nsenter")
 	cgroups := strings.TrimSpace(runBash(t, ".", "findmnt --noheadings --first-only --types cgroup2 --output TARGET || true"))
 	if cgroups == "" {

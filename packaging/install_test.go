@@ -19,11 +19,11 @@ import (
 // TestDebianPackageInstallsRunsAndUninstalls installs the Debian package into a root of its own, runs the node as the
 // unit does, and removes the package.
 func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
-	tier.Require(t, tier.Packaging, "runs dpkg")
+	tier.Require(t, tier.CI, "builds the package")
 	testenv.RequireRoot(t, "it installs a package")
 	programs.Require(t, "dpkg", "openssl")
 	root := scratchRoot(t)
-	content, err := os.ReadFile(filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"))
+	content, err := os.ReadFile(buildDebianPackage(t))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(root, "conch.deb"), content, 0o644))
 	unit := func(name, key string) string {
@@ -48,6 +48,7 @@ func TestDebianPackageInstallsRunsAndUninstalls(t *testing.T) {
 			"setpriv --reuid " + user + " --regid " + user + " --clear-groups " + unit(name, "ExecStart")
 	}
 	out := in(`
+export CONCH_TIMEOUT=3m CONCH_TTL=3m
 ip link set lo up
 ip address add 10.0.0.1/32 dev lo
 install -d /etc/conch
@@ -55,12 +56,12 @@ openssl rand -hex 32 | install -m 600 -o conch /dev/stdin /etc/conch/secret
 printf '%s\n' 'listen-client = "10.0.0.1:7654"' 'secret-file = "/etc/conch/secret"' >>/etc/conch.toml
 ` + run("conch") + ` >/ready 2>/log &
 node=$!
-for i in $(seq 100); do test -s /ready && break; sleep 0.1; done
-for i in $(seq 100); do conch status --check && break; sleep 0.1; done
+for i in $(seq 1800); do test -s /ready && break; sleep 0.1; done
+for i in $(seq 1800); do conch status --check && break; sleep 0.1; done
 CONCH_URL=$(conch access app/web) conch lock app/once -- echo "locked with $(cat /ready)"
 ` + unit("conch-backup", "Environment") + `
 ` + run("conch-backup") + ` >/saved 2>&1 &
-for i in $(seq 100); do test -s /saved && break; sleep 0.1; done
+for i in $(seq 1800); do test -s /saved && break; sleep 0.1; done
 cat /saved
 kill $! $node
 wait $! $node
@@ -76,6 +77,17 @@ wait $! $node
 		t.Errorf("dpkg -r printed %q, want a notice that the data in /var/lib/conch stays", out)
 	}
 	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells && test -s /etc/conch/secret")
+}
+
+// buildDebianPackage builds the package of this platform as make package does, but none of the other artifacts.
+func buildDebianPackage(t *testing.T) string {
+	t.Helper()
+	r, shared := &artifacts{out: t.TempDir(), version: testVersion}, t.TempDir()
+	binary, err := buildBinary(target{runtime.GOOS, runtime.GOARCH}, t.TempDir(), r.version)
+	must(t, err)
+	must(t, writeManPages(shared, binary.commitTime))
+	must(t, buildLinuxPackage(r, binary, shared, "deb", nil))
+	return filepath.Join(r.out, "conch_"+testVersion+"_"+runtime.GOARCH+".deb")
 }
 
 // runInRoot runs a script in a root file system. The script has its own network namespace, so that all ports are free.

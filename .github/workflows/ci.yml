@@ -16,43 +16,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # Changes run the CI tier, and nightly and manual runs the full tier. .ci/run installs Debian packages. The container is privileged
-  # because the tests mount file systems and create namespaces, and it has an init process that reaps the orphans of killed commands.
-  linux:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 360
-    container:
-      image: golang:1.27-bookworm
-      options: --privileged --init
-    env:
-      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || 'ci' }}
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # The tests build the releases from the history.
-          persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 26
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 25
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      # These are the caches of the user who runs the tests; see .ci/tester.sh. An entry never changes, so each commit saves a new one.
-      - uses: actions/cache@v5
-        with:
-          path: |
-            /var/lib/conch-ci/home/.cache
-            /var/lib/conch-ci/home/go/pkg/mod
-            /var/lib/conch-ci/home/.m2/repository
-          key: linux-${{ env.TIER }}-${{ hashFiles('**/go.sum') }}-${{ github.sha }}
-          restore-keys: linux-${{ env.TIER }}-${{ hashFiles('**/go.sum') }}-
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run "TIER=$TIER"
+  gate:
+    uses: ./.github/workflows/linux.yml
+    with:
+      command: .ci/run
 
   quick:
     strategy:

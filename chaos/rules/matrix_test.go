@@ -23,9 +23,6 @@ func because(reason string, clients ...client) exception { return exception{reas
 var (
 	hasOneCall   = because("the command makes one call, and has no main code beside it", command)
 	hasEventLoop = because("only a program with an event loop can hang as a whole, and shows it", asyncio, node)
-
-	lockBesideLeaderRow = row{name: "12-lock-beside-leader", run: lockBesideLeader,
-		differs: because("the command has a documented exit code for every lock that it does not get", command)}
 )
 
 // matrix has the slow rows first.
@@ -70,7 +67,8 @@ var matrix = []row{
 	{name: "10-candidate-logs", run: candidateLogs},
 	{name: "11-error-of-holder", run: errorOfHolder},
 	{name: "11-error-of-waiter", run: errorOfWaiter},
-	lockBesideLeaderRow,
+	{name: "12-lock-beside-leader", run: lockBesideLeader,
+		differs: because("the command has a documented exit code for every lock that it does not get", command)},
 	{name: "12-candidate-beside-lock", run: candidateBesideLock},
 
 	{name: "guide-deploy", run: guideHandsOver(send(syscall.SIGTERM), atOnce)},

@@ -24,26 +24,17 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// TestAllClientsFollowTheRules runs the cells side by side. They mostly wait, so they do not use t.Parallel, which would run only a few
+// at a time.
 func TestAllClientsFollowTheRules(t *testing.T) {
 	tier.Require(t, tier.Rules, "it waits for about four minutes")
 	testenv.RequireIdle(t, "the clients have the default TTL and timeouts")
-	runRows(t, matrix)
-}
-
-func TestNoClientWorksBesideLeaderOfSameName(t *testing.T) {
-	tier.Require(t, tier.CI, "it runs all clients")
-	testenv.RequireIdle(t, "the clients have the default timeouts")
-	runRows(t, []row{lockBesideLeaderRow})
-}
-
-// runRows runs the cells side by side. They mostly wait, so they do not use t.Parallel, which would run only a few at a time.
-func runRows(t *testing.T, rows []row) {
 	tools := newToolbox(t)
 	slots := make(chan struct{}, maxRunningCells)
 	starts := time.NewTicker(startInterval)
 	defer starts.Stop()
 	var cells sync.WaitGroup
-	for _, r := range rows {
+	for _, r := range matrix {
 		for _, c := range clients {
 			if slices.Contains(r.omits.clients, c) {
 				continue

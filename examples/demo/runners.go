@@ -30,7 +30,8 @@ func (d *demo) startRunners(ctx context.Context) (*runnerGroup, error) {
 	for i := range d.runners {
 		name := fmt.Sprintf("r%d", i+1)
 		err := d.startRunner(c, name, exec.CommandContext(ctx, d.batchjob, "run", "--dir", d.batchDir(), "--name", name,
-			"--endpoints", strings.Join(d.nodes.Endpoints(), ","), "--pace", d.pace.String()))
+			"--endpoints", strings.Join(d.nodes.Endpoints(), ","), "--pace", d.pace.String(),
+			"--ttl", "1m")) // No runner fails, so a slow machine must not cost one its lock.
 		if err != nil {
 			return c, err
 		}

@@ -31,6 +31,7 @@ var (
 // TestRandomCommandsGetSameRepliesAsFromRealRedis sends random commands to Conch and to a real Redis, alone and in pipelines, and
 // compares the replies. Between pipelines, a second client changes keys.
 func TestRandomCommandsGetSameRepliesAsFromRealRedis(t *testing.T) {
+	tier.Require(t, tier.Compat, "compares thousands of random commands with redis-server")
 	t.Parallel()
 	conch, redis := startBoth(t)
 	clients := [][2]*rawClient{{conch(), redis()}, {conch(), redis()}}
@@ -68,7 +69,6 @@ func forSeeds(t *testing.T, count uint64, test func(seed uint64, r *rand.Rand)) 
 
 // startBoth starts a Conch node and a redis-server, and returns functions that connect to them.
 func startBoth(t *testing.T) (conch, redis func() *rawClient) {
-	tier.Require(t, tier.Compat, "compares thousands of random inputs with redis-server")
 	programs.Require(t, "redis-server")
 	node := startNode(t)
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket must be short

@@ -6,10 +6,13 @@ package redis
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestRandomLuaScriptsGetSameResultsAsFromRealRedis compares the results of random Lua scripts with those of a real Redis.
 func TestRandomLuaScriptsGetSameResultsAsFromRealRedis(t *testing.T) {
+	tier.Require(t, tier.Compat, "compares thousands of random scripts with redis-server")
 	t.Parallel()
 	conch, redis := startBoth(t)
 	ours, theirs := conch(), redis()

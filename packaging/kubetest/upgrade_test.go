@@ -18,7 +18,6 @@ const (
 
 // startWithRelease starts Kubernetes with the image and the chart of the previous release.
 func startWithRelease(t *testing.T) *kubernetes {
-	tier.Require(t, tier.KubernetesFaults, "it runs a Kubernetes cluster for minutes")
 	requireMachine(t)
 	old := released.Newest()
 	k := startKubernetes(t, append(baseImages(t), conchImage("old", old.NeedProgram(t)))...)
@@ -46,6 +45,7 @@ kubectl create secret generic client-files --from-file app.token --from-file ca.
 }
 
 func TestUpgradeOfClusterWithSecretKeepsLocks(t *testing.T) {
+	tier.Require(t, tier.KubernetesUpgrades, "it runs a Kubernetes cluster for minutes")
 	k := startWithRelease(t)
 	k.createNamespace(t)
 	k.run(t, createSecret+"helm install conch --wait --set secretName=conch "+releasedChart)
@@ -58,6 +58,7 @@ func TestUpgradeOfClusterWithSecretKeepsLocks(t *testing.T) {
 }
 
 func TestUpgradeOfClusterWithCertificateKeepsLocksAndMetrics(t *testing.T) {
+	tier.Require(t, tier.KubernetesUpgrades, "it runs a Kubernetes cluster for minutes")
 	k := startWithRelease(t)
 	installWithCertificate(t, k, releasedChart+" --set tls.secretName=conch-tls,metrics.enabled=true")
 	h := enableAuthentication(t, k)
@@ -73,6 +74,7 @@ func TestUpgradeOfClusterWithCertificateKeepsLocksAndMetrics(t *testing.T) {
 }
 
 func TestUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
+	tier.Require(t, tier.KubernetesUpgrades, "it runs a Kubernetes cluster for minutes")
 	k := startWithRelease(t)
 	k.createNamespace(t)
 	k.run(t, "helm install conch --wait --set insecure=true "+releasedChart)
@@ -104,6 +106,7 @@ func secureOpenCluster(t *testing.T, k *kubernetes, h *holders) {
 
 // TestUpgradeFromCertificateInEnvKeepsPeerAddresses moves a certificate to tls.secretName during the upgrade.
 func TestUpgradeFromCertificateInEnvKeepsPeerAddresses(t *testing.T) {
+	tier.Require(t, tier.KubernetesUpgrades, "it runs a Kubernetes cluster for minutes")
 	k := startWithRelease(t)
 	installWithCertificate(t, k, releasedChart+" --wait --set insecure=true -f packaging/kubetest/testdata/old-values.yaml")
 	k.run(t, "kubectl create secret generic client-files --from-file ca.crt")

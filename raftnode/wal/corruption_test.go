@@ -88,7 +88,7 @@ func (d *damageLog) checkNothingLost(t *testing.T, path string, data []byte, wha
 	return err != nil
 }
 
-// samplingStride returns the stride for a loop over test cases. Only the full tier tries every case.
+// samplingStride returns the stride for a loop over test cases. Only the suite storage tries every case.
 func samplingStride(step int) int {
 	if !tier.Includes(tier.Storage) {
 		return step

@@ -113,12 +113,15 @@ func parseList(text string) (map[string]entry, error) {
 		}
 		name, source, packages, places := fields[0], fields[2], fields[3], fields[4:]
 		var tiers []tier.Tier
-		for tierName := range strings.SplitSeq(fields[1], ",") {
-			t, err := tier.Parse(tierName)
-			if err != nil || t == tier.Quick {
-				return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, tierName)
+		for pattern := range strings.SplitSeq(fields[1], ",") {
+			matches := slices.DeleteFunc(append([]tier.Tier{tier.CI}, tier.Suites...), func(t tier.Tier) bool {
+				isMatch, _ := filepath.Match(pattern, string(t)) // A malformed pattern matches nothing.
+				return !isMatch
+			})
+			if len(matches) == 0 {
+				return nil, fmt.Errorf("programs.txt: %s has the unknown tier %q", name, pattern)
 			}
-			tiers = append(tiers, t)
+			tiers = append(tiers, matches...)
 		}
 		if installers[source] == "" {
 			return nil, fmt.Errorf("programs.txt: %s has the unknown source %q", name, source)

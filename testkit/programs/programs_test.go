@@ -27,7 +27,7 @@ func TestRequireSkipsForMissingProgramAndFailsForUnlistedName(t *testing.T) {
 	t.Setenv("CONCH_CHROMIUM", "browser")
 	for name, want := range map[string]string{
 		"chromium": "",
-		"weed":     "skip missing: weed is not installed: micromamba install -c conda-forge seaweedfs",
+		"weed":     "skip missing: weed is not installed: micromamba install -c conda-forge seaweedfs=4.18",
 		"typo":     `fail unknown program "typo": add it to testkit/programs/programs.txt`,
 	} {
 		r := &outcomeRecorder{TB: t}
@@ -38,11 +38,11 @@ func TestRequireSkipsForMissingProgramAndFailsForUnlistedName(t *testing.T) {
 	}
 }
 
-func TestRequireFailsForInstalledProgramOfLaterTier(t *testing.T) {
+func TestRequireFailsForInstalledProgramOfOtherSuite(t *testing.T) {
 	t.Setenv("KUBERNETES_PROMETHEUS", t.TempDir())
-	const rejection = "fail prometheus-kubernetes is installed only from the full tier on: " +
-		"call tier.Require first, or change the program's tier in programs.txt"
-	for selected, want := range map[string]string{"full": "", "release": rejection, "ci": rejection, "quick": rejection} {
+	const rejection = "fail prometheus-kubernetes is installed only for the suites [kubernetes]: " +
+		"call tier.Require first, or add the test's tier in programs.txt"
+	for selected, want := range map[string]string{"kubernetes": "", "jobs": rejection, "ci": rejection, "quick": rejection} {
 		t.Setenv(tier.Variable, selected)
 		r := &outcomeRecorder{TB: t}
 		Require(r, "prometheus-kubernetes")
@@ -70,6 +70,40 @@ func TestMalformedListIsRejected(t *testing.T) {
 	} {
 		if _, err := parseList(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("parseList(%q) returned the error %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestEveryPackageOutsideDebianIsPinned(t *testing.T) {
+	for line := range strings.Lines(list) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(line, "#") || fields[2] == "debian" {
+			continue
+		}
+		for name := range strings.SplitSeq(fields[3], ",") {
+			if !strings.Contains(name, "=") {
+				t.Errorf("the package %s has no version in programs.txt, want one", name)
+			}
+		}
+	}
+}
+
+func TestInstallerRejectsOtherMajorVersionsOfNodeAndJDK(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the installer is for Linux")
+	}
+	testcache.Disable() // Only Bash reads the installer.
+	Require(t, "bash")
+	for versions, want := range map[string]string{
+		"v26.1.0 25.0.3": "",
+		"v24.9.0 25.0.3": "ci: node has the version 24.9.0, but the tests need 26",
+		"v26.1.0 21":     "ci: javac has the version 21, but the tests need 25",
+	} {
+		const script = `cd ../..; . .ci/programs.sh; node=$0 jdk=$1
+			as_tester() { if [ "$1" = node ]; then echo "$node"; else echo "$1 $jdk"; fi; }; check_versions`
+		out, err := exec.Command("bash", append([]string{"-c", script}, strings.Fields(versions)...)...).CombinedOutput()
+		if (err == nil) != (want == "") || !strings.HasPrefix(string(out), want) {
+			t.Errorf("with %s, check_versions printed %q and ended with the error %v, want %q", versions, out, err, want)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package main
 
 import "strings"
 
-// expectedSkip describes skips that the release check and the full tier accept.
+// expectedSkip describes skips that the suites accept.
 type expectedSkip struct {
 	pkg     string // the directory of the package, or of a parent
 	message string // the beginning of the skip message
@@ -17,7 +17,7 @@ var expectedSkips = []expectedSkip{
 	{"chaos/compat/zookeeper", "does not apply to Conch: ", "the test is from another project's suite, and the message has the reason"},
 	{"cmd/conch", "the portable supervisor ", "docs/macos-and-bsd.md states the limit, and the test runs with the supervisor of Linux"},
 	{"cmd/conch/e2e", "this measurement needs root and an idle machine", "it measures a figure for the docs"},
-	{"coordinator", "it measures, for a minute of real time", "the step chaos of the full tier runs it"},
+	{"coordinator", "it measures, for a minute of real time", "the search faults runs it"},
 	{"frontend/conformance", "the API is always enabled", "the test is about APIs that a flag enables"},
 	{"packaging/kubetest", "the kubelets need cgroup v1", "most hosts have cgroup v2, and packaging/deploytest still checks the chart"},
 }

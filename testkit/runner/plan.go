@@ -2,7 +2,6 @@ package main
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/conch-lock/conch/testkit/tier"
 )
@@ -20,77 +19,46 @@ var (
 	simulations = []string{"chaos/sim", "chaos/placementsim", "chaos/bootstrap"}
 )
 
-// withoutGoroutines lists the packages that start no goroutines.
-var withoutGoroutines = []string{
-	"internal/bounds", "internal/record", "sessions", "locks", "elections", "coordinator/rbac", "sdk/once", "internal/cron",
-	"internal/accesstoken", "internal/jobrecord", "internal/ordered",
-	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
-	"coordinator/watch", "coordinator/placement", "raftnode/snapshot", "frontend/etcd/watching",
-	"frontend/redis/resp", "frontend/zookeeper/znode",
-	"cmd/conch/certificates", "cmd/conch/config", "cmd/conch/report",
-}
-
-// onlyComputing lists the packages whose tests neither wait nor need the jars.
-var onlyComputing = slices.Concat(withoutGoroutines, simulations, []string{"chaos/released/witness"})
-
-// withoutRace lists the packages of the root module that the release check tests without the race detector.
-var withoutRace = slices.Concat(withoutGoroutines, []string{
-	// These packages test the repository, or processes that they start.
-	"chaos/...", "testkit/archtest", "testkit/lint", "testkit/testcache", "testkit/tier",
-	// The tests of this package that have goroutines are in the step race-wal.
-	"raftnode/wal",
-}, slowWithRace)
-
-// slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier uses
-// the detector on these packages.
-var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli/...", "raftnode", "sdk"}
-
 // planSteps returns the steps of a tier in starting order. Long steps come first, so that the CPUs are busy until the end.
-func planSteps(t tier.Tier, deadlineTests []deadlineTest) []step {
-	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
-	build := prepare("build", "build")
-	build.builds = "bin/conch"
-	// The end-to-end tests run the jars.
-	prepareCI := []step{build, prepare("npm", "npm-tools"), prepare("java", "java-smoke")}
-	prepareAll := append([]step{build, prepare("npm", "npm-tools", "compat-clients")}, javaAndAnalysisSteps()...)
-	var steps []step
+func planSteps(t tier.Tier, suiteTests []sourceTest) []step {
 	switch t {
 	case tier.Quick:
-		steps = append([]step{build}, quickSteps()...)
+		return withBuild(t, quickSteps())
 	case tier.CI:
-		steps = slices.Concat(prepareCI, ciSteps(), smokeSteps())
-	case tier.Release:
-		steps = slices.Concat(prepareAll, sampleSteps(), releaseSteps(), []step{fixedFaults()})
-	case tier.Full:
-		steps = slices.Concat(prepareAll, releaseSteps(), fullSteps())
+		return withBuild(t, slices.Concat([]step{prepare("npm", "npm-tools"), buildJava}, ciSteps(), smokeSteps()))
 	}
-	if t >= tier.CI {
-		demo := step{name: "demo", command: makeTargets("demo", "demo-cut"), exclusive: true} // Its workers have short TTLs.
-		steps = slices.Concat(steps, []step{demo}, deadlineSteps(t, deadlineTests))
-	}
+	return withBuild(t, suiteSteps(t, suiteTests))
+}
+
+// withBuild assigns the steps to a tier, after a step that builds the binary. Concurrent go commands do not share work in progress,
+// so the packages that most steps need are compiled first.
+func withBuild(t tier.Tier, steps []step) []step {
+	build := prepare("build", "build")
+	build.builds = "bin/conch"
+	steps = append([]step{build}, steps...)
 	for i := range steps {
 		steps[i].tier = t
 	}
 	return steps
 }
 
+// buildJava builds the jar that the tests of all four clients run.
+var buildJava = prepare("java", "java-smoke")
+
+var demo = step{name: "demo", command: makeTargets("demo")}
+
 func quickSteps() []step {
 	return []step{
 		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(testTools), simulations), "-p=6"),
 		goTest("end-to-end", "", []string{endToEnd}),
-		{name: "demo", command: makeTargets("demo")},
+		demo,
 	}
 }
 
 // racedInCI lists the packages that CI tests with the race detector. Their tests run most of the concurrent code of a node.
 var racedInCI = []string{"coordinator", "coordinator/clientport", "raftnode/transport"}
 
-// raceSDK returns the step that tests the Go client with the race detector, except for the tests that then take too long.
-func raceSDK() step {
-	return goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread")
-}
-
-// ciSteps returns the steps of CI for the root module. None of them must keep time.
+// ciSteps returns the steps of CI for the root module.
 func ciSteps() []step {
 	return []step{
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
@@ -100,12 +68,12 @@ func ciSteps() []step {
 		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(racedInCI)), "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("race", "", racedInCI, "-race"),
-		raceSDK(),
+		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"), // These take too long.
 	}
 }
 
-// smokeSteps returns the part of each larger step of the release check that CI runs. The tests with releases are among them,
-// because CI guards the SQL routines and the chart.
+// smokeSteps returns the gate's samples of the suites of the other modules. The tests with releases are among them, because the gate
+// guards the SQL routines and the chart.
 func smokeSteps() []step {
 	return []step{
 		compute("platforms", "build-platforms"),
@@ -114,90 +82,16 @@ func smokeSteps() []step {
 		goTest("go-guide", "examples", []string{"outbox"}),
 		goTest("web-ui", "coordinator/webui/browser", []string{"./..."}, "-run=LockCanBeFoundAndBroken|ScriptInjection"),
 		goTest("deploy", "packaging", []string{"deploytest"}, "-run=Chart"),
+		goTest("package", "packaging", []string{"."}, "-run=DebianPackageInstalls"),
 		goTest("gocron", "sdk/gocron", []string{"./..."}),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor, "-run=TestExitCodeOf|TestNoOrphan"),
+		demo,
 	}
-}
-
-// sampleSteps returns the parts of the full tier's steps race-slow and portable-all that the release check runs.
-func sampleSteps() []step {
-	raceRaft := goTest("race-raftnode", "", []string{"raftnode"}, "-race", "-skip=WhenAnyDiskOperationFails")
-	return append(inPhase("java", onSpareCPU(raceRaft), onSpareCPU(raceSDK())),
-		goTest("portable-supervisor", "", []string{"cmd/conch/child"}, portableSupervisor,
-			"-run=TestExitCodeOf|KillTimer|TestLockLoss|AtDeadline|TestNoOrphan|TestBackgroundChildren|ConchAndSupervisor|TestCtrl|Terminal|Process"),
-	)
-}
-
-// javaAndAnalysisSteps returns the step that builds and tests all jars, and the steps that use the CPUs while its tests wait for timers.
-func javaAndAnalysisSteps() []step {
-	return inPhase("java",
-		step{name: "java", command: makeTargets("java-all"), prepares: true},
-		compute("lint-go", "vet", "staticcheck"),
-		compute("lint-other", "lint-other", "page-types"),
-		compute("tidy", "check-tidy"),
-		compute("platforms", "vet-platforms"),
-		onSpareCPU(step{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2")}),
-		onSpareCPU(goTest("unit-computing", "", onlyComputing)),
-	)
-}
-
-// releaseSteps returns the steps that the release check shares with the full tier.
-func releaseSteps() []step {
-	steps := []step{
-		goTest("end-to-end", "", []string{endToEnd}),
-		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
-		goTest("unit", "", slices.Concat(withoutRace, excludePatterns(onlyComputing))),
-		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
-		goTest("redis-scripts", "", []string{"frontend/redis"}, "-run=TestRandomLuaScripts"), // It is not built with the race detector.
-		goTest("gocron", "sdk/gocron", []string{"./..."}),
-	}
-	kubernetes := goTest("kubernetes", "packaging", []string{"kubetest"})
-	kubernetes.needsRoot = true
-	// These suites run the programs of other projects, with those programs' timeouts. They mostly wait, so they can run beside each
-	// other, but not beside the steps above.
-	return append(steps, inPhase("suites",
-		goTest("examples", "examples", []string{"./..."}),
-		goTest("packaging", "packaging", []string{"./...", "-kubetest"}),
-		goTest("compat", "chaos/compat", []string{"./..."}),
-		goTest("web-ui", "coordinator/webui/browser", []string{"./..."}),
-		kubernetes,
-	)...)
-}
-
-// fixedFaults returns the step that injects faults with a fixed seed. The full tier has the step chaos instead.
-func fixedFaults() step {
-	command := strings.Fields("go run ./chaos procs -seed 1 -for 2m -arrival 1500ms -power")
-	return step{name: "faults", command: command, exclusive: true, needsRoot: true}
-}
-
-func fullSteps() []step {
-	bench := goTest("bench", "bench", []string{"./..."})
-	bench.exclusive = true // Its tests check measured times.
-	return []step{
-		goTest("race-slow", "", slowWithRace, "-race"),
-		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
-		{name: "placement-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/placementsim -seeds 20000")},
-		{
-			name:    "cron-simulation",
-			command: strings.Fields("go test -count=1 -timeout=60m ./cmd/conch/crontab -run=MatchesLedger -seeds 3000"),
-		},
-		bench,
-		{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites"), exclusive: true},
-		{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
-		{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
-	}
-}
-
-func inPhase(phase string, steps ...step) []step {
-	for i := range steps {
-		steps[i].phase = phase
-	}
-	return steps
 }
 
 // prepare returns a step that builds files for the later steps.
 func prepare(name string, targets ...string) step {
-	return step{name: name, command: makeTargets(targets...), exclusive: true, prepares: true}
+	return step{name: name, command: makeTargets(targets...), exclusive: true}
 }
 
 // compute returns a step that only compiles or analyzes code.
@@ -205,7 +99,7 @@ func compute(name string, targets ...string) step {
 	return onSpareCPU(step{name: name, command: makeTargets(targets...)})
 }
 
-// onSpareCPU gives a step only the CPU time that the other steps of its phase leave.
+// onSpareCPU gives a step only the CPU time that the other steps leave.
 func onSpareCPU(s step) step {
 	s.computes = true
 	return s

@@ -2,8 +2,10 @@ package main
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,20 +15,11 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// goPackage is a directory with tests.
-type goPackage struct{ module, dir string }
-
 // testedPackages finds the packages of all modules that have tests.
 func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 	t.Helper()
 	err := walkTestFiles(repository, func(name string) error {
-		p := goPackage{module: path.Dir(name), dir: "."}
-		for ; p.module != "."; p.module = path.Dir(p.module) {
-			if _, err := fs.Stat(repository, path.Join(p.module, "go.mod")); err == nil {
-				break
-			}
-			p.dir = path.Join(path.Base(p.module), p.dir)
-		}
+		p := packageOf(repository, name)
 		if !slices.Contains(packages, p) {
 			packages = append(packages, p)
 		}
@@ -38,57 +31,81 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 	return packages
 }
 
-// repositoryDeadlineTests returns the deadline tests of this repository.
-var repositoryDeadlineTests = sync.OnceValue(func() []deadlineTest {
-	tests, err := findDeadlineTests(os.DirFS(repositoryRoot))
+// repositorySuiteTests returns the tests of this repository that name a suite.
+var repositorySuiteTests = sync.OnceValue(func() []sourceTest {
+	tests, err := findSuiteTests(os.DirFS(repositoryRoot))
 	if err != nil {
 		panic(err)
 	}
 	return tests
 })
 
-func plannedSteps(in tier.Tier) []step { return planSteps(in, repositoryDeadlineTests()) }
+var allTiers = append([]tier.Tier{tier.Quick, tier.CI}, tier.Suites...)
 
-func stepsOfAllTiers() []step {
-	return slices.Concat(plannedSteps(tier.Quick), plannedSteps(tier.CI), plannedSteps(tier.Release), plannedSteps(tier.Full))
+func plannedSteps(in tier.Tier) []step { return planSteps(in, repositorySuiteTests()) }
+
+func stepsOfAllTiers() (steps []step) {
+	for _, in := range allTiers {
+		steps = append(steps, plannedSteps(in)...)
+	}
+	return append(steps, seedSteps(1)...)
 }
 
-// runsWhole reports whether a step of the tier runs all the tests that a package has for this tier.
-func runsWhole(in tier.Tier, p goPackage) bool {
-	return slices.ContainsFunc(plannedSteps(in), func(s step) bool {
-		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
-			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip")
-		})
-		return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) && !partial
+// runsWhole reports whether a step of one of the tiers runs all the tests that a package has for that tier.
+func runsWhole(p goPackage, tiers ...tier.Tier) bool {
+	return slices.ContainsFunc(tiers, func(in tier.Tier) bool {
+		return slices.ContainsFunc(plannedSteps(in), func(s step) bool { return s.runsWhole(p) })
 	})
 }
 
-func TestEveryPackageWithTestsIsRunByItsTestTiers(t *testing.T) {
+func TestEveryPackageWithTestsIsRunByTheGateOrASuite(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../.."))
 	if !slices.Contains(packages, goPackage{".", "sdk"}) || !slices.Contains(packages, goPackage{"sdk/gocron", "."}) {
 		t.Fatalf("found the packages %v, want sdk and sdk/gocron among them", packages)
 	}
 	for _, p := range packages {
-		first := tier.Quick
-		switch p.module {
-		case ".":
-			if (step{packages: testTools}).selectsPackage(p.dir) && !slices.Contains(simulations, p.dir) {
-				first = tier.CI
+		if p.module != "." && p.module != "sdk/gocron" {
+			if !runsWhole(p, tier.Suites...) {
+				t.Errorf("no suite tests %s: add it to suites.go", path.Join(p.module, p.dir))
 			}
-		case "sdk/gocron":
-			first = tier.CI
-		case "bench":
-			first = tier.Full
-		default:
-			first = tier.Release
-			if !slices.ContainsFunc(plannedSteps(tier.CI), func(s step) bool { return s.dir == p.module }) {
+			if p.module != "bench" && !slices.ContainsFunc(plannedSteps(tier.CI), func(s step) bool { return s.dir == p.module }) {
 				t.Errorf(".ci/run has no smoke test of the module %s: add one to plan.go", p.module)
 			}
+			continue
 		}
-		for in := first; in <= tier.Full; in++ {
-			if !runsWhole(in, p) {
+		tiers := []tier.Tier{tier.CI}
+		isTool := (step{packages: testTools}).selectsPackage(p.dir) && !slices.Contains(simulations, p.dir)
+		if p.module == "." && !isTool {
+			tiers = append(tiers, tier.Quick)
+		}
+		for _, in := range tiers {
+			if !runsWhole(p, in) {
 				t.Errorf("%s does not test %s: add it to plan.go", in.Command(), path.Join(p.module, p.dir))
 			}
+		}
+	}
+}
+
+func TestEverySuiteRunsTests(t *testing.T) {
+	for _, suite := range tier.Suites {
+		if !slices.ContainsFunc(plannedSteps(suite), func(s step) bool { return len(s.packages) > 0 }) {
+			t.Errorf("%s has no step with tests, want at least one", suite.Command())
+		}
+	}
+}
+
+func TestWorkflowAndDocsNameEverySuiteAndSearch(t *testing.T) {
+	workflow, page := readRepositoryFile(t, ".github/workflows/nightly.yml"), readRepositoryFile(t, "docs/development/testing.md")
+	names := slices.Collect(maps.Keys(searches))
+	for _, suite := range tier.Suites {
+		names = append(names, string(suite))
+	}
+	for _, name := range names {
+		if !regexp.MustCompile(`(?m)^ +- (suite|search) NAME=` + name + `$`).MatchString(workflow) {
+			t.Errorf("the nightly workflow has no job for %s, want one", name)
+		}
+		if !strings.Contains(page, "`"+name+"`") {
+			t.Errorf("testing.md does not name %s, want its subject there", name)
 		}
 	}
 }
@@ -98,7 +115,7 @@ func TestModuleMissingFromPlanCountsAsUntested(t *testing.T) {
 	if want := []goPackage{{"sdk/new", "sub"}}; !slices.Equal(packages, want) {
 		t.Fatalf("found the packages %v, want %v", packages, want)
 	}
-	if runsWhole(tier.Full, packages[0]) {
+	if runsWhole(packages[0], allTiers...) {
 		t.Error("a module that the plan does not name counts as tested, want untested")
 	}
 }
@@ -118,9 +135,9 @@ func TestEveryPackagePatternOfStepsMatchesATestedPackage(t *testing.T) {
 	}
 }
 
-// The release check records a result under the name of its step.
+// STEPS selects a step by its name.
 func TestStepNamesAreUniqueInEachTier(t *testing.T) {
-	for in := tier.Quick; in <= tier.Full; in++ {
+	for _, in := range allTiers {
 		seen := map[string]bool{}
 		for _, s := range plannedSteps(in) {
 			if seen[s.name] {
@@ -131,11 +148,8 @@ func TestStepNamesAreUniqueInEachTier(t *testing.T) {
 	}
 }
 
-func TestReleaseCheckFixesItsSeeds(t *testing.T) {
-	if seed := defaultSeed(tier.Release); seed != "1" {
-		t.Errorf("the seed of the property tests is %s, want 1", seed)
-	}
-	for _, s := range plannedSteps(tier.Release) {
+func TestGateAndSuitesFixTheirSeeds(t *testing.T) {
+	for _, s := range stepsOfAllTiers() {
 		if slices.Contains(s.command, "./chaos") && !slices.Contains(s.command, "-seed") {
 			t.Errorf("the step %s runs %q, want a -seed flag", s.name, s.command)
 		}

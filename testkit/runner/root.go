@@ -41,6 +41,14 @@ func (a *account) environment() []string {
 	return []string{"HOME=" + a.home, "USER=" + a.name, "LOGNAME=" + a.name}
 }
 
+// run runs the steps, and returns their results.
+func (e *executor) run(ctx context.Context, steps []step) []result {
+	if e.account == nil {
+		return e.runAll(ctx, steps)
+	}
+	return e.runWithLeastPrivilege(ctx, steps)
+}
+
 // runWithLeastPrivilege runs the steps as the executor's account, and then runs as root what needs root. Root comes last,
 // because the account could not replace the files that root writes to the caches.
 func (e *executor) runWithLeastPrivilege(ctx context.Context, steps []step) []result {

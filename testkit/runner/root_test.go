@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/testkit/testenv"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // fakeGo stands in for the go command. It prints its user and its arguments, and skips three tests without root.
@@ -51,7 +52,7 @@ func TestOnlyTestsThatNeedRootGetRoot(t *testing.T) {
 	e.account = &account{name: "tester", home: "/home/tester", uid: 12345, gid: 12345}
 	results := e.runWithLeastPrivilege(t.Context(), []step{
 		{name: "chaos", command: []string{"go", "run"}, needsRoot: true, exclusive: true},
-		{name: "unit", packages: []string{"./..."}, flags: []string{"-race"}},
+		{name: "unit", packages: []string{"./..."}, flags: []string{"-race"}, tier: tier.Quick},
 	})
 
 	runs := slices.DeleteFunc(strings.Split(progress.String(), "\n"), func(line string) bool { return !strings.HasPrefix(line, "uid ") })

@@ -36,7 +36,7 @@ func TestFails(t *testing.T) {
 
 func TestNeedsRoot(t *testing.T) { t.Log("not the reason"); t.Skip("needs root:\nrun it with sudo") }
 
-func TestIsLong(t *testing.T) { t.Skip("runs in make full: it takes an hour") }
+func TestIsLong(t *testing.T) { t.Skip("runs in make suite NAME=jobs: it takes an hour") }
 `
 
 const crashingTests = `package b
@@ -118,9 +118,9 @@ func TestSummaryCountsSkipsAndListsCommandsThatRerunFailures(t *testing.T) {
 		}
 	}
 	requireContains(t, readSkips(t, root),
-		"sample/a TestIsLong: runs in make full: it takes an hour\n", "sample/a TestNeedsRoot: needs root: run it with sudo\n")
+		"sample/a TestIsLong: runs in make suite NAME=jobs: it takes an hour\n", "sample/a TestNeedsRoot: needs root: run it with sudo\n")
 	requireContains(t, summary,
-		"Skipped tests: 1 of longer tiers, and 1 for other reasons",
+		"Skipped tests: 1 of other tiers, and 1 for other reasons",
 		"sh -c 'echo first step failed; exit 3'\n",
 		"-run '^(TestFails)$' sample/a)\n", "-run '^(TestExits)$' sample/b)\n", "-count=1 sample/c)\n",
 		"  TestFails/part\n    a_test.go:11: "+failureMessage+"\n",
@@ -265,15 +265,15 @@ func TestOnlyComputingStepsGetLowestPriority(t *testing.T) {
 	requireContains(t, progress, "linter has 19\n", string(own))
 }
 
-// Each step of a phase waits for the other one, and the step of the next phase requires that both have ended.
-func TestStepsOverlapOnlyWithinTheirPhase(t *testing.T) {
+// Two ordinary steps wait for each other, and the step of deadlines requires that both have ended.
+func TestDeadlineStepRunsBesideNoOrdinaryStep(t *testing.T) {
 	meeting := func(own, other string) step {
 		const script = `: >$0-started; for i in $(seq 600); do test -e $1-started && break; sleep 0.1; done
 			test -e $1-started && sleep 0.2 && : >$0-ended`
 		return step{name: own, command: []string{"sh", "-c", script, own, other}}
 	}
-	next := step{name: "next", command: []string{"sh", "-c", "test -e a-ended && test -e b-ended"}}
-	steps := append(inPhase("first", meeting("a", "b"), meeting("b", "a")), next)
+	next := step{name: "next", command: []string{"sh", "-c", "test -e a-ended && test -e b-ended"}, idle: true}
+	steps := []step{meeting("a", "b"), meeting("b", "a"), next}
 	if progress, summary, passed := runSteps(t, t.TempDir(), nil, steps...); !passed {
 		t.Errorf("a step failed, want a and b to overlap, and next to follow them:\n%s%s", progress, summary)
 	}

@@ -27,20 +27,17 @@ func (s skippedTest) needsRoot() bool { return strings.HasPrefix(s.Message, test
 
 func (s skippedTest) needsIdle() bool { return strings.HasPrefix(s.Message, testenv.IdleSkipPrefix) }
 
-// belongsToTierAbove reports whether the test was skipped because it belongs to a longer tier than t.
-func (s skippedTest) belongsToTierAbove(t tier.Tier) bool {
-	for longer := t + 1; longer <= tier.Full; longer++ {
-		if strings.HasPrefix(s.Message, longer.SkipPrefix()) {
-			return true
-		}
-	}
-	return false
+// belongsToOtherTier reports whether the test was skipped because it belongs to a tier that t does not include.
+func (s skippedTest) belongsToOtherTier(t tier.Tier) bool {
+	return slices.ContainsFunc(append([]tier.Tier{tier.CI}, tier.Suites...), func(other tier.Tier) bool {
+		return !t.Includes(other) && strings.HasPrefix(s.Message, other.SkipPrefix())
+	})
 }
 
 // isAllowedIn reports whether a step of tier t can pass with this skip.
 func (s skippedTest) isAllowedIn(t tier.Tier) bool {
 	switch {
-	case t == tier.Quick || s.belongsToTierAbove(t):
+	case t == tier.Quick || s.belongsToOtherTier(t):
 		return true
 	case strings.HasPrefix(s.Message, testenv.MissingSkipPrefix):
 		return false

@@ -12,20 +12,20 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-func TestLongerTiersAllowFewerSkips(t *testing.T) {
+func TestSuitesAllowFewerSkipsThanTheGate(t *testing.T) {
 	for _, c := range []struct{ pkg, message, allowedIn string }{
 		{"sdk", "missing: helm", "quick"},
 		{"sdk", "needs root: it mounts", "quick ci"},
 		{"sdk", "no reason given", "quick ci"},
-		{"sdk", "runs in make full: it is slow", "quick ci release"},
-		{"bench/redis", "no elections", "quick ci release full"},
+		{"sdk", "runs in make suite NAME=nodes: it is slow", "quick ci jobs"},
+		{"bench/redis", "no elections", "quick ci jobs nodes"},
 		{"benchmarks", "no elections", "quick ci"},
 	} {
 		skip := skippedTest{modulePrefix + c.pkg, "TestA", c.message}
 		var allowed []string
-		for in := tier.Quick; in <= tier.Full; in++ {
+		for _, in := range []tier.Tier{tier.Quick, tier.CI, tier.Jobs, tier.Nodes} {
 			if skip.isAllowedIn(in) {
-				allowed = append(allowed, in.String())
+				allowed = append(allowed, string(in))
 			}
 		}
 		if got := strings.Join(allowed, " "); got != c.allowedIn {
@@ -36,7 +36,7 @@ func TestLongerTiersAllowFewerSkips(t *testing.T) {
 
 func TestSkipForLackOfRootIsAllowedOnlyIfRootRunsTheTestLater(t *testing.T) {
 	skips := []skippedTest{{"m/a", "TestMount", "needs root: it mounts"}}
-	e, s := &executor{account: &account{}}, step{tier: tier.Release}
+	e, s := &executor{account: &account{}}, step{tier: tier.Jobs}
 	if got := e.forbiddenSkips(s, skips); len(got) != 0 {
 		t.Errorf("the ordinary user's step fails because of %v, want it to pass", got)
 	}
@@ -45,10 +45,10 @@ func TestSkipForLackOfRootIsAllowedOnlyIfRootRunsTheTestLater(t *testing.T) {
 	}
 }
 
-func TestReleaseCheckFailsOnUnlistedSkipAndNamesIt(t *testing.T) {
+func TestSuiteFailsOnUnlistedSkipAndNamesIt(t *testing.T) {
 	tier.Require(t, tier.CI, "runs go test")
 	tests := goTest("tests", "", []string{"./..."})
-	tests.tier = tier.Release
+	tests.tier = tier.Jobs
 	_, summary, _ := runSteps(t, t.TempDir(), map[string]string{
 		"go.mod":    "module sample\n\ngo 1.27\n",
 		"a_test.go": `package a; import "testing"; func TestA(t *testing.T) { t.Skip("it is broken") }`,

@@ -25,11 +25,9 @@ type step struct {
 
 	command []string // the command to run if packages is empty
 
-	phase     string // the step runs only beside its neighbours in the plan that have the same phase
 	exclusive bool   // no other step runs at the same time
 	idle      bool   // the step runs tests of deadlines, beside no other kind of step
 	computes  bool   // the step keeps no time, and gets only the CPU time that other steps leave
-	prepares  bool   // later steps need its files, so a resumed run repeats it
 	needsRoot bool   // with -user, the step runs as root, after the steps that do not
 	builds    string // the conch binary that the command writes, which later runs of go test then use
 }
@@ -54,6 +52,14 @@ func (s step) selectsPackage(dir string) bool {
 		}
 	}
 	return selected
+}
+
+// runsWhole reports whether the step runs all tests of a package that its tier includes.
+func (s step) runsWhole(p goPackage) bool {
+	isPartial := slices.ContainsFunc(s.flags, func(flag string) bool {
+		return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip")
+	})
+	return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) && !isPartial
 }
 
 // selectSteps returns the steps with the given names, or all steps if there are no names. A name also selects the

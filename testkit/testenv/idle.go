@@ -15,8 +15,8 @@ const (
 // RequireIdle marks a test of a deadline: a test that fails if a real TTL, a default timeout or a measured time runs out. The reason
 // names the deadline. The test is skipped unless TEST_IDLE is set, or the -run flag spells out its whole name.
 //
-// The runner's step deadlines runs these tests one at a time, and finds them in the source. The test function itself must therefore
-// call RequireIdle, after tier.Require, and must not call t.Parallel.
+// The gate has no such test. A suite's step deadlines runs them one at a time, and finds them in the source. The test function itself must
+// therefore name its suite in tier.Require, then call RequireIdle, and must not call t.Parallel.
 func RequireIdle(t testing.TB, reason string) {
 	t.Helper()
 	if os.Getenv(IdleVariable) == "" && !IsNamed(t) {

@@ -11,7 +11,7 @@ const RootSkipPrefix = "needs root: "
 // RequireRoot skips the test unless it runs as root. The reason says what the test does with the privilege.
 //
 // CI runs all tests as an ordinary user, and then runs as root exactly the tests and subtests that RequireRoot has skipped. A test
-// of a longer tier calls tier.Require first.
+// of another tier calls tier.Require first.
 func RequireRoot(t testing.TB, reason string) {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -10,5 +10,5 @@
 //   - sends requests without a pause until a timer fires, or
 //   - makes a goroutine wait for a mutex whose holder waits for a timer.
 //
-// Virtual time also hides stalls, which expose real bugs. The full tier therefore runs the same tests in real time, on real sockets.
+// Virtual time also hides stalls, which expose real bugs. The suite real-time therefore runs the same tests in real time, on real sockets.
 package testnet

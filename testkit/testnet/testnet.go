@@ -22,7 +22,7 @@ var (
 // drainTime is how long goroutines may outlive a test. For example, the goroutine of a closed store ends after a second.
 const drainTime = time.Minute
 
-// Run runs f in virtual time, with an in-memory network whose only host is 127.0.0.1. In the full tier, Run just calls f.
+// Run runs f in virtual time, with an in-memory network whose only host is 127.0.0.1. In the suite real-time, Run just calls f.
 // f must not call t.Run or t.Parallel.
 func Run(t *testing.T, f func(*testing.T)) {
 	t.Helper()

@@ -8,11 +8,11 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-func TestOnlyFullTierUsesRealTimeAndSockets(t *testing.T) {
-	for selected := tier.Quick; selected <= tier.Full; selected++ {
-		t.Run(selected.String(), func(t *testing.T) {
-			t.Setenv(tier.Variable, selected.String())
-			want, thisYear := selected == tier.Full, time.Now().Year()
+func TestOnlyOneSuiteUsesRealTimeAndSockets(t *testing.T) {
+	for _, selected := range []tier.Tier{tier.Quick, tier.CI, tier.Race, tier.RealTime} {
+		t.Run(string(selected), func(t *testing.T) {
+			t.Setenv(tier.Variable, string(selected))
+			want, thisYear := selected == tier.RealTime, time.Now().Year()
 			Run(t, func(t *testing.T) {
 				if got := time.Now().Year() >= thisYear; got != want { // Virtual time starts in 2000.
 					t.Errorf("the test runs in real time: %t, want %t", got, want)

@@ -34,35 +34,36 @@ const (
 
 // The suites. Each takes at most 15 minutes on two cores, and docs/development/testing.md has its subject.
 const (
-	Clients          Tier = "clients"
-	Java             Tier = "java"
-	Frameworks       Tier = "frameworks"
-	Rules            Tier = "rules"
-	Failover         Tier = "failover"
-	BadNode          Tier = "bad-node"
-	Commands         Tier = "commands"
-	Jobs             Tier = "jobs"
-	Nodes            Tier = "nodes"
-	Storage          Tier = "storage"
-	Cells            Tier = "cells"
-	Memory           Tier = "memory"
-	Upgrades         Tier = "upgrades"
-	Race             Tier = "race"
-	RealTime         Tier = "real-time"
-	Compat           Tier = "compat"
-	ThirdParty       Tier = "third-party"
-	SQL              Tier = "sql"
-	WebUI            Tier = "web-ui"
-	Packaging        Tier = "packaging"
-	Containers       Tier = "containers"
-	Kubernetes       Tier = "kubernetes"
-	KubernetesFaults Tier = "kubernetes-faults"
+	Clients            Tier = "clients"
+	Java               Tier = "java"
+	Frameworks         Tier = "frameworks"
+	Rules              Tier = "rules"
+	Failover           Tier = "failover"
+	BadNode            Tier = "bad-node"
+	Commands           Tier = "commands"
+	Jobs               Tier = "jobs"
+	Nodes              Tier = "nodes"
+	Storage            Tier = "storage"
+	Cells              Tier = "cells"
+	Memory             Tier = "memory"
+	Upgrades           Tier = "upgrades"
+	Race               Tier = "race"
+	RealTime           Tier = "real-time"
+	Compat             Tier = "compat"
+	ThirdParty         Tier = "third-party"
+	SQL                Tier = "sql"
+	WebUI              Tier = "web-ui"
+	Packaging          Tier = "packaging"
+	Containers         Tier = "containers"
+	Kubernetes         Tier = "kubernetes"
+	KubernetesFaults   Tier = "kubernetes-faults"
+	KubernetesUpgrades Tier = "kubernetes-upgrades"
 )
 
 // Suites lists all suites.
 var Suites = []Tier{
 	Clients, Java, Frameworks, Rules, Failover, BadNode, Commands, Jobs, Nodes, Storage, Cells, Memory, Upgrades, Race, RealTime,
-	Compat, ThirdParty, SQL, WebUI, Packaging, Containers, Kubernetes, KubernetesFaults,
+	Compat, ThirdParty, SQL, WebUI, Packaging, Containers, Kubernetes, KubernetesFaults, KubernetesUpgrades,
 }
 
 // Variable names the environment variable that selects a tier. The default is the quick tier.

@@ -9,7 +9,7 @@ import (
 )
 
 func TestLockOfKilledOrPausedHolderExpires(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for sessions to expire")
+	tier.Require(t, tier.Commands, "waits for sessions to expire")
 	testenv.RequireIdle(t, "the holders must start within a TTL of 3 s")
 	c := startCluster(t, "--nodes", "1")
 	t.Run("killed holder frees the lock", func(t *testing.T) {

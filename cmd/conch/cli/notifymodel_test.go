@@ -305,8 +305,6 @@ func TestNotifyMatchesDocumentedTableInRandomHistories(t *testing.T) {
 	switch {
 	case tier.Includes(tier.Jobs):
 		seeds = 200
-	case tier.Includes(tier.Jobs):
-		seeds = 40
 	case tier.Includes(tier.CI):
 		seeds = 8
 	}

@@ -136,34 +136,42 @@ func TestNestedTryReportsThatEnclosingCommandHoldsTheLock(t *testing.T) {
 
 // TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts checks that a command that ignores SIGTERM is killed before the next holder
 // starts, however the lock was lost.
+// lossCase is a way in which the command of a holder, which ignores SIGTERM, loses its lock.
+type lossCase struct {
+	command, flags string
+	lose           func(h *holderProcess, lock lockJSON)
+}
+
 func TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for sessions to expire")
-	testenv.RequireIdle(t, "a command must be killed within the lock delay")
+	tier.Require(t, tier.CI, "waits for commands to be killed")
 	c := startCluster(t, "--nodes", "1")
-	waitUntil(t, "the cluster is at feature level 3 or higher", func() bool {
-		var status struct{ Level int }
-		c.mustRunJSON(&status, "status")
-		return status.Level >= 3
-	})
-	stopped := func(h *holderProcess, _ lockJSON) { _ = h.cmd.Process.Signal(syscall.SIGSTOP) }
-	for name, tt := range map[string]struct {
-		command, flags string
-		lose           func(h *holderProcess, lock lockJSON)
-	}{
+	checkNextHolderRunsAlone(t, c, map[string]lossCase{
 		"broken": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
 			c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
 		}},
 		"ended": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
 			c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
 		}},
-		"expired":                 {"lock", "--kill-after 1s --ttl 2s", stopped},
-		"expired, no delay":       {"lock", "--kill-after 1m --ttl 8s --lock-delay 0s", stopped},
-		"expired, of an election": {"elect", "--kill-after 1s --ttl 2s --once", stopped},
-		"pre-empted":              {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {}},
+		"pre-empted": {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {}},
 		"resigned": {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {
 			c.mustRun("elections", "resign", "resigned", "--reason", "test")
 		}},
-	} {
+	})
+}
+
+func TestCommandOfExpiredHolderIsKilledBeforeNextHolderStarts(t *testing.T) {
+	tier.Require(t, tier.Commands, "waits for sessions to expire")
+	testenv.RequireIdle(t, "a command must be killed within the lock delay")
+	stopped := func(h *holderProcess, _ lockJSON) { _ = h.cmd.Process.Signal(syscall.SIGSTOP) }
+	checkNextHolderRunsAlone(t, startCluster(t, "--nodes", "1"), map[string]lossCase{
+		"expired":                 {"lock", "--kill-after 1s --ttl 2s", stopped},
+		"expired, no delay":       {"lock", "--kill-after 1m --ttl 8s --lock-delay 0s", stopped},
+		"expired, of an election": {"elect", "--kill-after 1s --ttl 2s --once", stopped},
+	})
+}
+
+func checkNextHolderRunsAlone(t *testing.T, c *testCluster, cases map[string]lossCase) {
+	for name, tt := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			first := c.newCommand(append(append([]string{tt.command, name}, strings.Fields(tt.flags)...), "--",

@@ -16,7 +16,10 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-var modelSeeds = flag.Int("seeds", 0, "the number of random histories; 0 for the default of the tier")
+var (
+	modelSeeds     = flag.Int("seeds", 0, "the number of random histories; 0 for the default of the tier")
+	firstModelSeed = flag.Int("from", 0, "the seed of the first random history")
+)
 
 const (
 	historyLength = 3 * time.Hour
@@ -35,7 +38,7 @@ func TestMonitoringMatchesLedgerInRandomHistories(t *testing.T) {
 	default:
 		seeds = 12
 	}
-	for seed := range seeds {
+	for seed := *firstModelSeed; seed < *firstModelSeed+seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			simulate(t, func(c *fakeCluster) {
 				m := &model{ledger: ledger{cluster: c}, rand: rand.New(rand.NewPCG(uint64(seed), 0))}

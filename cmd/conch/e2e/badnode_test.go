@@ -26,10 +26,10 @@ func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {
 			name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}
-			t.Run(name, func(t *testing.T) { row.run(t, name) })
+			t.Run(name, row.run)
 			if slices.Contains(secureBadNodeRows, name) {
 				name, row.secure = name+" secure", true
-				t.Run(name, func(t *testing.T) { row.run(t, name) })
+				t.Run(name, row.run)
 			}
 		}
 	}
@@ -38,13 +38,7 @@ func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
 // secureBadNodeRows are the rows that run again with TLS and authentication.
 var secureBadNodeRows = []string{"hung leader", "cut-off leader", "emptied follower", "hung-beside-redirect follower", "slow-name follower"}
 
-// earlyBadNodeRows are the rows that run before the full tier.
-var earlyBadNodeRows = []string{"emptied follower", "hung leader", "cut-off leader", "hung-beside-redirect follower", "slow-name follower"}
-
-func (row badNodeRow) run(t *testing.T, name string) {
-	if !slices.Contains(earlyBadNodeRows, name) {
-		tier.Require(t, tier.BadNode, "starts a cluster and some 100 processes")
-	}
+func (row badNodeRow) run(t *testing.T) {
 	if row.fault.needsNameServer {
 		withSilentNameServer(t, func() { runBadNodeRow(t, startFaultyCluster(t, row)) })
 		return
@@ -56,7 +50,7 @@ func (row badNodeRow) run(t *testing.T, name string) {
 // calls again after their TTL, when the node knows that it is stale.
 func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
-	withJava := includesJava(t, tier.BadNode) // Starting so many JVMs takes too long for the release check.
+	withJava := includesJava(t)
 	for _, form := range c.forms() {
 		for _, start := range holderKinds(withJava) {
 			t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {

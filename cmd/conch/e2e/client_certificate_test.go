@@ -72,7 +72,7 @@ with conch.lock("python") as lock: lock.wait_lost()`
 		{clientDriver{"node", []string{"node", "-e", node}, ""}, soon, "client certificate expires in"},
 	}
 	for _, d := range drivers {
-		if d.client == "java" && includesJava(t, tier.Clients) {
+		if d.client == "java" && includesJava(t) {
 			holders = append(holders, holder{d, soon, "credential expires in"})
 		}
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/javaclient"
 	"github.com/conch-lock/conch/testkit/testenv"
-	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // clientDriver is a program through which the tests control a client library. clients/cases.txt describes the protocol.
@@ -98,7 +97,7 @@ func (e *driverStderr) split() (losses, others string) {
 // availableDrivers returns the drivers that can run the clients in a directory. A skipped subtest reports each missing program.
 func availableDrivers(t *testing.T, candidates []clientDriver, clients string) (available []clientDriver) {
 	for _, d := range candidates {
-		if d.client == "java" && (!includesJava(t, tier.Quick) || javaclient.Check(clients) != nil) {
+		if d.client == "java" && (!includesJava(t) || javaclient.Check(clients) != nil) {
 			continue // Releases before 1.2.0 have no Java client.
 		}
 		if d.isInstalled(t) {

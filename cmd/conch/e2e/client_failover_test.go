@@ -17,7 +17,7 @@ import (
 // TestClientsKeepLocksWhenLeaderIsKilled kills the Raft leader under all four clients, with TLS, authentication and default settings.
 // Holders keep their locks, waiters are served, and the next grant comes as soon as the README says.
 func TestClientsKeepLocksWhenLeaderIsKilled(t *testing.T) {
-	tier.Require(t, tier.CI, "runs the clients in other languages")
+	tier.Require(t, tier.Failover, "runs the clients in other languages")
 	testenv.RequireIdle(t, "it measures failovers, and the sessions have the default TTL")
 	// A split vote or a client's random backoff can delay a single failover, so each must only meet the default timeout.
 	const kills, maxMedian = 5, time.Second

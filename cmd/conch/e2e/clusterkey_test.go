@@ -204,7 +204,7 @@ func TestURLsWorkAcrossTheNewestRelease(t *testing.T) {
 			t.Errorf("the released command ended with %v, want success:\n%s", err, out)
 		}
 		clients := filepath.Join(release.NeedSource(t), "clients")
-		if includesJava(t, tier.Quick) {
+		if includesJava(t) {
 			clients = release.NeedJavaBuild(t, "client")
 		}
 		others := slices.DeleteFunc(slices.Clone(drivers), func(d clientDriver) bool { return d.client == "go" })

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // TestCommandsKeepTheirPromisesInEverySetting covers everything that conch lock, once and elect promise about their command, except
@@ -18,7 +20,7 @@ import (
 func TestCommandsKeepTheirPromisesInEverySetting(t *testing.T) {
 	lockOnly, withProbe := []string{"lock"}, []commandSetting{atTerminal, inService}
 	terminalOnly := []commandSetting{atTerminal}
-	runCommandCases(t, []commandCase{
+	runCommandCases(t, tier.Commands, []commandCase{
 		{name: "exit code", check: checkExitCode(3, "sh", "-c", "exit 3"), sample: []commandSetting{asProcess1}},
 		{name: "killed command", check: checkExitCode(137, "sh", "-c", "kill -KILL $$")},
 		{name: "missing command", check: checkExitCode(127, "no-such-command")},

@@ -71,8 +71,8 @@ type commandCase struct {
 }
 
 // runCommandCases runs each case with conch lock in each of its settings, and with the other subcommands in the plain setting. The
-// quick tier runs conch lock in the plain setting, CI adds the samples, and the release check runs the rest.
-func runCommandCases(t *testing.T, cases []commandCase) {
+// quick tier runs conch lock in the plain setting, CI adds the samples, and the given suite runs the rest.
+func runCommandCases(t *testing.T, suite tier.Tier, cases []commandCase) {
 	requireShell(t)
 	programs.Require(t, "perl")
 	t.Parallel()
@@ -91,7 +91,7 @@ func runCommandCases(t *testing.T, cases []commandCase) {
 				t.Run(fmt.Sprintf("%s/%s/%s", tt.name, setting, verb), func(t *testing.T) {
 					switch {
 					case verb != "lock" || (setting != plainSetting && !slices.Contains(tt.sample, setting)):
-						tier.Require(t, tier.Commands, "repeats a test in every setting")
+						tier.Require(t, suite, "repeats a test in every setting")
 					case setting != plainSetting:
 						tier.Require(t, tier.CI, "repeats a test in another setting")
 					}

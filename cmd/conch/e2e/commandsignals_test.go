@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // signalLogger is a Perl program that appends the name of each signal to the file "heard", and exits after SIGUSR1. Its argument
@@ -88,7 +90,7 @@ func TestCommandReceivesExactlyOneSignalInEverySetting(t *testing.T) {
 			cases = append(cases, commandCase{name: name, settings: event.settings, sample: samples[name], check: check})
 		}
 	}
-	runCommandCases(t, cases)
+	runCommandCases(t, tier.Commands, cases)
 }
 
 func checkOneSignal(r *commandRig, event signalEvent, variant string) {

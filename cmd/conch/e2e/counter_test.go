@@ -29,12 +29,13 @@ const competitors = 20
 const updatesPerPhase = competitors
 
 // counterWorkload returns the minimum number of leader kills and the minimum duration of TestNoUpdateIsLostWhileLeadersAreKilled.
-func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
+// Both are largest in the given suite.
+func counterWorkload(t *testing.T, suite tier.Tier) (minKills int, minLength time.Duration) {
 	minKills = 1
 	if tier.Includes(tier.CI) {
 		minKills = 5
 	}
-	if tier.Includes(tier.Failover) {
+	if tier.Includes(suite) {
 		minKills, minLength = 8, 25*time.Second
 	}
 	if text := os.Getenv("CONCH_E2E_LENGTH"); text != "" {
@@ -51,7 +52,7 @@ func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 // repeatedly killed and restarted.
 func TestNoUpdateIsLostWhileLeadersAreKilled(t *testing.T) {
 	requireShell(t)
-	minKills, minLength := counterWorkload(t)
+	minKills, minLength := counterWorkload(t, tier.Failover)
 	if minLength == 0 { // A long run saturates the CPU, so it runs alone.
 		t.Parallel()
 	}

@@ -28,16 +28,13 @@ func requireJava(t *testing.T) {
 	}
 }
 
-// includesJava reports whether the driver of the Java client takes part in a test from the given tier on. A subtest reports
-// a client that is not built.
-func includesJava(t *testing.T, from tier.Tier) bool {
+// includesJava reports whether the driver of the Java client can take part in a test. A subtest reports a client that is not built.
+func includesJava(t *testing.T) bool {
 	isBuilt := false
-	if tier.Includes(from) {
-		t.Run("java is built", func(t *testing.T) {
-			requireJava(t)
-			isBuilt = true
-		})
-	}
+	t.Run("java is built", func(t *testing.T) {
+		requireJava(t)
+		isBuilt = true
+	})
 	return isBuilt
 }
 

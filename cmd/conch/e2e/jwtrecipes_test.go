@@ -39,7 +39,6 @@ type jwtCluster struct {
 }
 
 func startJWTCluster(t *testing.T) *jwtCluster {
-	tier.Require(t, tier.Clients, "waits for JWTs and signing keys to expire")
 	programs.Require(t, "bash", "curl", "jq")
 	t.Parallel()
 	f, n := newSingleNodeCluster(t, binary)
@@ -112,6 +111,7 @@ func (c *jwtCluster) trustAsGitHub() {
 }
 
 func TestGitHubJWTRecipeKeepsLockBeyondFirstJWT(t *testing.T) {
+	tier.Require(t, tier.Clients, "waits for JWTs and signing keys to expire")
 	c := startJWTCluster(t)
 	c.trustAsGitHub()
 	c.env = append(c.env, "CONCH_CREDENTIAL_FILE=", "RUNNER_TEMP="+c.dir, "GITHUB_ENV=job.env",
@@ -121,6 +121,7 @@ func TestGitHubJWTRecipeKeepsLockBeyondFirstJWT(t *testing.T) {
 }
 
 func TestKubernetesJWTRecipeSurvivesKeyRotation(t *testing.T) {
+	tier.Require(t, tier.Clients, "waits for JWTs and signing keys to expire")
 	c := startJWTCluster(t)
 	kubectl := "kubectl() { curl -fsS " + c.issuer.URL + "$3; }\n"
 	c.writeFile("backup.sh", "#!/bin/sh\n")
@@ -147,6 +148,7 @@ func TestKubernetesJWTRecipeSurvivesKeyRotation(t *testing.T) {
 
 // TestEveryClientWarnsOfExpiringJWTAndNamesItAtTheLoss holds a lock in each client with default settings, and does not renew the JWT.
 func TestEveryClientWarnsOfExpiringJWTAndNamesItAtTheLoss(t *testing.T) {
+	tier.Require(t, tier.Clients, "waits for JWTs and signing keys to expire")
 	c := startJWTCluster(t)
 	c.trustAsGitHub()
 	c.mustRun("auth grant add client github/acme/shop --under deploy")
@@ -159,7 +161,7 @@ with conch.lock("deploy/python") as lock: lock.wait_lost()`
 		{"node", []string{"node", "-e", node}, ""},
 	}
 	for _, d := range drivers {
-		if d.client == "go" || (d.client == "java" && includesJava(t, tier.Clients)) {
+		if d.client == "go" || (d.client == "java" && includesJava(t)) {
 			holders = append(holders, d)
 		}
 	}

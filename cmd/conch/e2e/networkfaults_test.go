@@ -127,7 +127,7 @@ const lockCommandClient = "conch lock"
 func (c *distantCluster) startHolders() {
 	kinds := []clientDriver{{client: lockCommandClient, command: []string{"sh", "-c", lockCommandDriver}}}
 	for _, d := range drivers {
-		if d.isInstalled(c.t) && (d.client != "java" || includesJava(c.t, tier.Failover)) {
+		if d.isInstalled(c.t) && (d.client != "java" || includesJava(c.t)) {
 			kinds = append(kinds, d)
 		}
 	}

@@ -45,16 +45,12 @@ func TestOnceRetriesFailedJobWithoutOverlappingRuns(t *testing.T) {
 	tier.Require(t, tier.Jobs, "waits for several periods")
 	testenv.RequireSpareCPU(t, "a killed run must end within a TTL of 2 s")
 	programs.Require(t, "flock")
-	workload := onceWorkload{periods: 2, calls: 60}
-	if tier.Includes(tier.Jobs) {
-		workload = onceWorkload{periods: 4, calls: 200}
-	}
 	callOnce(t, []string{"--every", "5s", "--retry"}, `
 exec 9> running
 flock -n 9 || echo $CONCH_PERIOD >> two
 sleep 0.1
 mkdir failed-$CONCH_PERIOD && exit 1
-echo $CONCH_PERIOD >> began`, workload)
+echo $CONCH_PERIOD >> began`, onceWorkload{periods: 4, calls: 200})
 }
 
 // callOnce has four machines call conch once until the workload is done and a run has succeeded.

@@ -110,7 +110,7 @@ func TestLateWriteOfPausedHolderIsRejectedByFencingToken(t *testing.T) {
 }
 
 func TestLateWriteOfHolderPausedBeyondTTLIsRejectedByFencingToken(t *testing.T) {
-	tier.Require(t, tier.CI, "waits for a session to expire")
+	tier.Require(t, tier.Commands, "waits for a session to expire")
 	testenv.RequireIdle(t, "the holder must start within a TTL of 3 s")
 	checkLateWriteIsRejected(t, "3s", func(*cluster.Cluster, sdk.Token) {})
 }

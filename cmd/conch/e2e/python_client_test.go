@@ -24,7 +24,7 @@ import (
 // Further arguments go to pytest.
 func runPytest(t *testing.T, python, markers string, arguments ...string) {
 	t.Helper()
-	// The timeout is for a hung test. The whole suite can take over 15 minutes beside the other tests of the full tier.
+	// The timeout is for a hung test.
 	cmd := exec.CommandContext(timeoutContext(t, 30*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
 	cmd.Args = append(cmd.Args, arguments...)
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "python"), append(os.Environ(), "CONCH_BINARY="+binary)
@@ -54,11 +54,11 @@ func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 
-// TestPythonClientWorksWithFrameworks runs all of those tests with Celery, FastAPI and gevent installed.
+// TestPythonClientWorksWithFrameworks runs the longest tests of the Python client, and those that need Celery, FastAPI or gevent.
 func TestPythonClientWorksWithFrameworks(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
-	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent"), "")
+	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent"), "full")
 }
 
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the

@@ -42,12 +42,21 @@ func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
 	t.Run("deadlines", run.checkDeadlines)
 }
 
-// installFromPyPI returns a Python interpreter that has the newest versions of some packages.
+// pypiVersions pins the packages that the tests install.
+var pypiVersions = map[string]string{
+	"celery": "5.7.0", "eventlet": "0.41.4", "fastapi": "0.172.0", "gevent": "26.9.0", "pytest": "9.2.0", "uvicorn": "0.59.1",
+}
+
+// installFromPyPI returns a Python interpreter that has some of the packages in pypiVersions.
 func installFromPyPI(t *testing.T, packages ...string) string {
 	t.Helper()
 	python, dir := programs.Path(t, "python3-pip"), t.TempDir()
 	runInstaller(t, dir, python, "-m", "venv", "--without-pip", dir)
 	installed := filepath.Join(dir, "bin", "python")
-	runInstaller(t, dir, append([]string{python, "-m", "pip", "--python", installed, "install", "-q"}, packages...)...)
+	install := []string{python, "-m", "pip", "--python", installed, "install", "-q"}
+	for _, name := range packages {
+		install = append(install, name+"=="+pypiVersions[name])
+	}
+	runInstaller(t, dir, install...)
 	return installed
 }

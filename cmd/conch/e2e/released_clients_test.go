@@ -52,7 +52,7 @@ func TestReleasedClientsHandOverAfterTheirStop(t *testing.T) {
 	tier.Require(t, tier.Upgrades, "builds a program with the released Go client")
 	release := released.Newest()
 	run := conformanceRun{clients: filepath.Join(release.NeedSource(t), "clients")}
-	if includesJava(t, tier.Quick) {
+	if includesJava(t) {
 		run.clients = release.NeedJavaBuild(t, "client")
 	}
 	goDriver := clientDriver{client: "go", command: []string{release.NeedUserProgram(t, "testdata/released-go-driver/main.go")}}

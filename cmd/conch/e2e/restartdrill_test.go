@@ -88,7 +88,7 @@ var latentFaults = []latentFault{
 	{name: "cut-off", plant: func(d *restartDrill) { d.peerProxy.SetMode(faultproxy.Drop) }},
 }
 
-// ciRestartDrillRows are the rows that run before the full tier.
+// ciRestartDrillRows are the rows that the gate runs.
 var ciRestartDrillRows = []string{"wrong-peer-certificate on n3", "rejected-certificate on n3"}
 
 // TestDocumentedRollingRestartKeepsQuorumAndLocksUnderFaults runs the loop from "Restart a node" in the docs, with each fault on each

@@ -70,7 +70,7 @@ func TestNoClientShowsSecretGivenInPlaceOfItsFile(t *testing.T) {
 	check("conch", outputOfFailure(binary, "kv", "get", "key"))
 	check("python", outputOfFailure("python3", "-Bc", "import conch; conch.get('key')"))
 	check("node", outputOfFailure("node", "-e", "require('./node/conch.cjs').get('key')"))
-	if includesJava(t, tier.CI) {
+	if includesJava(t) {
 		check("java", outputOfFailure(javaclient.Command(".", "Driver")...))
 	}
 }

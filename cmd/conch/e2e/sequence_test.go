@@ -17,7 +17,7 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// keptSequenceSeeds lists the seeds of the release check. A change to procedures or to their draws gives every seed other steps.
+// keptSequenceSeeds lists the seeds of the suite nodes. A change to procedures or to their draws gives every seed other steps.
 var keptSequenceSeeds = []uint64{
 	1,  // In version 1.7.0, a URL fails behind a router that selects by name.
 	6,  // The cluster starts with three nodes, and grows to five.
