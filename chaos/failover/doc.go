@@ -3,5 +3,5 @@
 //
 // The tests run whole servers and clients with default settings, in virtual time and on an in-memory network. A busy machine
 // therefore delays nothing, and each bound is the one that the documentation promises. Package cmd/conch/e2e checks the same deadlines
-// in real time for all clients, in the release tier.
+// in real time for all clients, in the suite failover.
 package failover

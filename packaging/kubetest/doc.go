@@ -1,8 +1,10 @@
 // Package kubetest runs the commands of docs/kubernetes.md on real kubelets, while a pod holds and takes locks.
 //
-// The full tier adds upgrades from the previous release, one replica, the deletion of all pods, members without pods, the loss of a
-// Kubernetes node, and the plain manifests. It also tests placement, scraping by Prometheus, a restore from S3, a certificate of the
-// user's own, and securing an open cluster.
+// The tests need root and cgroup v1, and belong to three suites:
+//
+//   - kubernetes: the page, placement, scraping by Prometheus, a restore from S3, and a certificate of the user's own.
+//   - kubernetes-faults: one replica, the deletion of all pods, members without pods, the loss of a node, and the plain manifests.
+//   - kubernetes-upgrades: upgrades from the previous release, and securing an open cluster.
 //
 // cluster.sh starts a real control plane, kube-proxy, CoreDNS with a cache of 30 s, and three kubelets with containerd, and enforces
 // the restricted Pod Security Standard. The cluster has its own network, mount, PID and cgroup namespaces, and no route out. It cannot
@@ -12,7 +14,7 @@
 //   - Storage: local volumes are created in advance, without a CSI driver.
 //   - Images: the test packs the binaries with the released image's paths and user. An admission policy sets imagePullPolicy: Never.
 //   - cert-manager: openssl issues a certificate without a subject.
-//   - Prometheus: curl reads the metrics from the annotated port. The full tier runs Prometheus, without its operator.
+//   - Prometheus: it runs without its operator.
 //   - S3: MinIO.
 //
 // The PodMonitor and affinity are only rendered, in package deploytest.

@@ -161,7 +161,7 @@ func TestFailureExcerptOmitsNodeLogsAndShortensLongOutput(t *testing.T) {
 func TestRerunCommandKeepsTestFlagsAndRelevantEnvironment(t *testing.T) {
 	failure := packageFailure{pkg: "m/p", tests: []string{"TestA", "TestB"}}
 	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{failure}}
-	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "TEST_TIER=full", "CONCH_BINARY="})
+	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "TEST_TIER=jobs", "CONCH_BINARY="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 TEST_TIER=quick go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {
 		t.Errorf("rerunCommands = %q, want only %q", got, want)

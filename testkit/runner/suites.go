@@ -54,7 +54,7 @@ var listedSteps = map[tier.Tier][]step{
 		goTest("race", "", slices.Concat([]string{"./..."}, excludePatterns(withoutRace), excludePatterns(racedInCI)), "-race", "-p=3"),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 	},
-	tier.RealTime:   {goTest("real-time", "", []string{"coordinator", "frontend/...", "testkit/inproc"}, "-p=3")},
+	tier.RealTime:   {goTest("real-time", "", []string{"coordinator", "frontend/..."}, "-p=3")},
 	tier.Kubernetes: {goTest("kubernetes", "packaging", []string{"kubetest"})},
 	tier.Compat:     {installCompatClients, goTest("compat", "chaos/compat", []string{"./..."})},
 	tier.ThirdParty: {

@@ -84,7 +84,7 @@ func (t Tier) Command() string {
 }
 
 // Setting returns the entry of a process's environment that selects the tier.
-func (t Tier) Setting() string { return Variable + "=" + string(t) }
+func (t Tier) Setting() string { return Variable + "=" + string(cmp.Or(t, Quick)) }
 
 // SkipPrefix returns the text with which [Require] begins the skip message for a test of this tier.
 func (t Tier) SkipPrefix() string { return "runs in " + t.Command() + ": " }

@@ -11,5 +11,5 @@
 //	TEST_TIER=ci go test ./...                            # a few sequences
 //	TEST_TIER=ci go test -run Random -runs 100 -steps 1000 .
 //	TEST_TIER=ci go test -run Random -seed 7 -runs 1 .    # repeat a failed seed
-//	TEST_TIER=full go test -run RandomWatches -runs 30 .
+//	TEST_TIER=compat go test -run RandomWatches -runs 30 .
 package etcdmodel

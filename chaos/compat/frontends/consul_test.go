@@ -67,7 +67,7 @@ func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 	}
 }
 
-// TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit has clients of all nodes compete for a lock and a semaphore. In the full tier
+// TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit has clients of all nodes compete for a lock and a semaphore. In the suite
 // each node is killed.
 func TestConsulGoLockAndSemaphoreNeverExceedTheirHolderLimit(t *testing.T) {
 	t.Parallel() // The test mostly waits.

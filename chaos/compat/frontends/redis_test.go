@@ -39,7 +39,7 @@ func TestRedisLockLibrariesExcludeSecondClientWithAuthEnabled(t *testing.T) {
 }
 
 // TestRedisLockIsExclusiveWhileNodesAreKilled has clients of several libraries compete for one lock, with the nodes as their Redis
-// Sentinels. The leader is killed while the lock is held. In the full tier, each node is killed twice.
+// Sentinels. The leader is killed while the lock is held. In the suite compat, each node is killed twice.
 func TestRedisLockIsExclusiveWhileNodesAreKilled(t *testing.T) {
 	t.Parallel() // The test mostly waits.
 	c := startCluster(t, 3)

@@ -1,8 +1,8 @@
 // Package zookeeper runs ZooKeeper's clients, their own tests and programs built on them against conch serve:
 //
-//	go test .                                 the tests that need only Go
-//	TEST_TIER=release go test .               also the other clients, and comparisons with ZooKeeper
-//	TEST_TIER=full go test -timeout 40m -v .  all tests, with a line for each third-party test
+//	go test .                           the tests that need only Go
+//	TEST_TIER=compat go test .          also the other clients, and comparisons with ZooKeeper
+//	TEST_TIER=third-party go test -v .  the suites of zk and kazoo, with a line for each test
 //
 // TestResponsesToRandomRequestsMatchZooKeeper compares Conch with a real ZooKeeper. The flags -zookeeper.seed and -zookeeper.seeds
 // choose its seeds.

@@ -22,7 +22,7 @@ var (
 		"Reconfig":            noReconfig,
 		"GetSetACL":           "it sets an ACL of the scheme ip, which is refused",
 	}
-	// goTestsInCI lists the tests of the CI tier. The other tests belong to the full tier.
+	// goTestsInCI lists the tests of the CI tier. The other tests belong to the suite third-party.
 	goTestsInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
 )
 

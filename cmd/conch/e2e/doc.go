@@ -3,11 +3,10 @@
 //
 // # Tiers
 //
-//	go test                    the main uses: a batch job under a lock, cron workers, a fenced writer and a campaign
-//	TEST_TIER=ci go test       adds crashes, restores, membership, cells, clients, documentation and the tests that need root
-//	TEST_TIER=release go test  adds older releases, proxies and load balancers
-//	TEST_TIER=full go test     adds the longest workloads, and the tests of memory limits and overload
+//	go test               the main uses: a batch job under a lock, cron workers, a fenced writer and a campaign
+//	TEST_TIER=ci go test  adds crashes, restores, membership, cells, clients, documentation and the tests that need root
 //
+// The other tests belong to the suites in docs/development/testing.md.
 // A test that lacks a program or root is skipped, and the message names the remedy.
 //
 // # Writing a test
@@ -16,8 +15,8 @@
 // timeoutContext, and ends a session on command in place of letting it expire. Its conch commands have a TTL and a timeout of a minute.
 // Most tests mostly wait, so TestMain raises the default of -parallel.
 //
-// A test of a deadline calls testenv.RequireIdle. It runs alone, its commands have their default settings, and it checks real bounds.
-// If it mostly waits, it calls testenv.RequireSpareCPU instead, and runs beside a few tests of its kind.
+// A test of a deadline belongs to a suite, and calls testenv.RequireIdle. It runs alone, its commands have their default settings, and it
+// checks real bounds. If it mostly waits, it calls testenv.RequireSpareCPU instead, and runs beside a few tests of its kind.
 //
 // # Environment variables
 //

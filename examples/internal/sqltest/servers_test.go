@@ -53,7 +53,7 @@ func requireNoError(t testing.TB, err error) {
 	}
 }
 
-// findProgram assigns the test to the release tier, and returns the path of a program.
+// findProgram assigns the test to the suite sql, and returns the path of a program.
 func findProgram(t *testing.T, name string) string {
 	t.Helper()
 	tier.Require(t, tier.SQL, "needs "+name)
