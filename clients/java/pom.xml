@@ -4,7 +4,7 @@
 
   <groupId>io.github.conch-lock</groupId>
   <artifactId>conch-parent</artifactId>
-  <version>1.8.0</version>
+  <version>1.9.0</version>
   <packaging>pom</packaging>
   <name>Conch for Java</name>
   <description>Distributed locks, leader election and periodic jobs</description>

@@ -20,7 +20,7 @@
     <dependency>
       <groupId>io.github.conch-lock</groupId>
       <artifactId>conch-client</artifactId>
-      <version>1.8.0</version>
+      <version>1.9.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

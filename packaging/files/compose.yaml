@@ -8,7 +8,7 @@
 name: conch
 
 x-node: &node
-  image: ${IMAGE:-conch:1.8.0}
+  image: ${IMAGE:-conch:1.9.0}
   command: [serve, --rejoin]
   restart: unless-stopped
   stop_grace_period: 20s

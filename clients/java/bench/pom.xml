@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.conch-lock</groupId>
     <artifactId>conch-parent</artifactId>
-    <version>1.8.0</version>
+    <version>1.9.0</version>
   </parent>
   <artifactId>conch-bench</artifactId>
   <name>Benchmark of the Java client</name>

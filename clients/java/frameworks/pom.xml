@@ -35,17 +35,17 @@
     <dependency>
       <groupId>io.github.conch-lock</groupId>
       <artifactId>conch-shedlock</artifactId>
-      <version>1.8.0</version>
+      <version>1.9.0</version>
     </dependency>
     <dependency>
       <groupId>io.github.conch-lock</groupId>
       <artifactId>conch-spring-integration</artifactId>
-      <version>1.8.0</version>
+      <version>1.9.0</version>
     </dependency>
     <dependency>
       <groupId>io.github.conch-lock</groupId>
       <artifactId>conch-client</artifactId>
-      <version>1.8.0</version>
+      <version>1.9.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.integration</groupId>
@@ -73,7 +73,7 @@
     <dependency>
       <groupId>io.github.conch-lock</groupId>
       <artifactId>conch-client</artifactId>
-      <version>1.8.0</version>
+      <version>1.9.0</version>
       <type>test-jar</type>
       <scope>test</scope>
     </dependency>

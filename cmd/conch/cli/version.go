@@ -12,7 +12,7 @@ import (
 )
 
 // Release is the version of this program. `make release` sets another one with -ldflags -X.
-var Release = "1.8.0"
+var Release = "1.9.0"
 
 // commit returns the VCS revision of this build, or "" if it is unknown.
 func commit() string {
