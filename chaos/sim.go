@@ -29,7 +29,7 @@ const gcThreshold = 160 << 20
 //	go run ./chaos sim -seeds 5000                     many seeds, with a summary
 //	go run ./chaos sim -for 10m -seed 7000 -jobs 2     as many seeds as fit into the time
 //
-// The program rebuilds itself with the released state machines, which apply the same entries and must reach the same state. That step
+// The program rebuilds itself with the released state machine, which applies the same entries and must reach the same state. That step
 // is skipped with -released=false, and in a clone without history.
 //
 // A batch starts with the regression seeds, which have failed before. A failed run is shrunk, and the command that reproduces the
@@ -45,11 +45,11 @@ func runSimulation(args []string) int {
 		return fail(err)
 	}
 	if b.Released && isPlainBuild() {
-		code, err := rerunWithReleases(args)
+		code, err := rerunWithRelease(args)
 		if err == nil {
 			return code
 		}
-		fmt.Fprintln(os.Stderr, "chaos sim: cannot compare with the released state machines:", err)
+		fmt.Fprintln(os.Stderr, "chaos sim: cannot compare with the released state machine:", err)
 		if !errors.Is(err, released.ErrNoHistory) {
 			return 2
 		}
@@ -104,7 +104,7 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 	f.IntVar(&b.Jobs, "jobs", 1, "number of parallel processes")
 	f.IntVar(&b.MaxViolations, "violations", 1, "stop after this many violations")
 	f.BoolVar(&b.RegressionSeeds, "graveyard", true, "run the regression seeds first")
-	f.BoolVar(&b.Released, "released", true, "compare with the released state machines; needs the Git history and a build without tags")
+	f.BoolVar(&b.Released, "released", true, "compare with the released state machine; needs the Git history and a build without tags")
 	f.BoolVar(&b.Complete, "complete", false, "fail if a situation never occurred; implied by 10,000 seeds or more")
 	_ = f.Parse(args) // Parse exits on an error.
 	set := map[string]bool{}

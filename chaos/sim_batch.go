@@ -22,7 +22,7 @@ type seedBatch struct {
 	Links             sim.Links
 	MaxViolations     int // The batch stops after this many violations.
 	RegressionSeeds   bool
-	Released          bool // The released state machines apply the same entries.
+	Released          bool // The released state machine applies the same entries.
 	Complete          bool // Every kind of fault and every situation must occur.
 	Jobs              int
 	ReportFile        string // May be empty.

@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// isPlainBuild reports whether this program was built without the released state machines, build tags or the race detector. A rebuild
+// isPlainBuild reports whether this program was built without the released state machine, build tags or the race detector. A rebuild
 // would lose the tags and the race detector.
 func isPlainBuild() bool {
 	info, ok := debug.ReadBuildInfo()
@@ -23,12 +23,12 @@ func isPlainBuild() bool {
 	})
 }
 
-// rerunWithReleases rebuilds this program with the released state machines, and runs the new binary with the same arguments. It
+// rerunWithRelease rebuilds this program with the released state machine, and runs the new binary with the same arguments. It
 // returns the exit code.
-func rerunWithReleases(args []string) (int, error) {
+func rerunWithRelease(args []string) (int, error) {
 	ctx, stop := runs.SignalContext()
 	defer stop()
-	source, err := released.Machines(ctx, released.All)
+	source, err := released.Machine(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -53,7 +53,7 @@ func rerunWithReleases(args []string) (int, error) {
 	case ctx.Err() != nil:
 		return 0, errInterrupted
 	case err != nil && (cmd.ProcessState == nil || !cmd.ProcessState.Exited()):
-		return 0, fmt.Errorf("run it with the released state machines: %w", err)
+		return 0, fmt.Errorf("run it with the released state machine: %w", err)
 	}
 	return cmd.ProcessState.ExitCode(), nil
 }

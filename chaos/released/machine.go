@@ -2,14 +2,13 @@ package released
 
 import (
 	"context"
-	_ "embed" // present.go.tmpl
+	_ "embed" // present.go.txt
 	"fmt"
 	"go/build"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"text/template"
 
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/testkit/testcache"
@@ -19,48 +18,42 @@ import (
 // module is the path of this module.
 const module = "github.com/conch-lock/conch"
 
-// releasedCodeDir is where a build with the released packages has one directory for each release.
+// releasedCodeDir is where a build with [Machine] has the released packages.
 const releasedCodeDir = "chaos/released/code"
 
-// presentTemplate generates the file of package witness that imports the released packages. The file is not in the repository, because
+// presentFile is the file of package witness that imports the released packages. It is not a Go file of the repository, because
 // go mod tidy ignores build tags and would search for packages that exist only in an overlay.
 //
-//go:embed witness/testdata/present.go.tmpl
-var presentTemplate string
+//go:embed witness/testdata/present.go.txt
+var presentFile string
 
-// Machines returns the changes that add the state machines of the given releases to a build of this module. The packages are added
-// below chaos/released/code, and the build tag "released" makes package witness use the packages.
-func Machines(ctx context.Context, releases []Release) (overlay.Source, error) {
+// Machine returns the changes that add the newest release's state machine to a build of this module. The packages are added below
+// chaos/released/code, and the build tag "released" makes package witness use the packages.
+func Machine(ctx context.Context) (overlay.Source, error) {
 	s := overlay.Source{
-		Added: map[string]string{}, Flags: append(buildFlags(module+"/"+releasedCodeDir+"/..."), "-tags=released"),
+		Added: map[string]string{"chaos/released/witness/present.go": presentFile},
+		Flags: append(buildFlags(module+"/"+releasedCodeDir+"/..."), "-tags=released"),
 		// The file is not changed. Reading the file tells the go test cache that the result depends on the file.
-		Module: map[string]overlay.File{"chaos/released/witness/adapter.go": {}},
+		Module: map[string]overlay.File{"chaos/released/witness/convert.go": {}},
 	}
-	var present strings.Builder
-	if err := template.Must(template.New("present.go").Parse(presentTemplate)).Execute(&present, releases); err != nil {
+	source, err := Newest().Source(ctx)
+	if err != nil {
 		return overlay.Source{}, err
 	}
-	s.Added["chaos/released/witness/present.go"] = present.String()
-	for _, r := range releases {
-		source, err := r.Source(ctx)
-		if err != nil {
-			return overlay.Source{}, err
-		}
-		if err := r.addPackage(s.Added, source, "coordinator/machine"); err != nil {
-			return overlay.Source{}, fmt.Errorf("read the source of %s: %w", r, err)
-		}
+	if err := addPackage(s.Added, source, "coordinator/machine"); err != nil {
+		return overlay.Source{}, fmt.Errorf("read the source of %s: %w", Newest(), err)
 	}
 	return s, nil
 }
 
 // addPackage adds a released package, and the packages of this module that it imports, to added.
-func (r Release) addPackage(added map[string]string, source, name string) error {
+func addPackage(added map[string]string, source, name string) error {
 	p, err := build.ImportDir(filepath.Join(source, name), 0)
 	if err != nil {
 		return err
 	}
 	for _, file := range p.GoFiles {
-		place := r.overlayDir() + "/" + name + "/" + file
+		place := releasedCodeDir + "/" + name + "/" + file
 		if _, there := added[place]; there {
 			return nil
 		}
@@ -68,11 +61,11 @@ func (r Release) addPackage(added map[string]string, source, name string) error 
 		if err != nil {
 			return err
 		}
-		added[place] = strings.ReplaceAll(string(text), `"`+module+`/`, `"`+module+"/"+r.overlayDir()+`/`)
+		added[place] = strings.ReplaceAll(string(text), `"`+module+`/`, `"`+module+"/"+releasedCodeDir+`/`)
 	}
 	for _, imported := range p.Imports {
 		if below, ok := strings.CutPrefix(imported, module+"/"); ok {
-			if err := r.addPackage(added, source, below); err != nil {
+			if err := addPackage(added, source, below); err != nil {
 				return err
 			}
 		}
@@ -80,15 +73,12 @@ func (r Release) addPackage(added map[string]string, source, name string) error 
 	return nil
 }
 
-// overlayDir returns the directory of the release's packages in a build with [Machines].
-func (r Release) overlayDir() string { return releasedCodeDir + "/" + r.Commit }
-
-// NeedMachines is like Machines, for use in a test. It skips the test in the same cases as NeedSource.
-func NeedMachines(t testing.TB, releases []Release) overlay.Source {
+// NeedMachine is like Machine, for use in a test. It skips the test in the same cases as NeedSource.
+func NeedMachine(t testing.TB) overlay.Source {
 	t.Helper()
-	tier.Require(t, tier.CI, "it builds the released state machines")
+	tier.Require(t, tier.CI, "it builds the released state machine")
 	testcache.Disable()
-	s, err := Machines(t.Context(), releases)
+	s, err := Machine(t.Context())
 	skipOrFail(t, err)
 	return s
 }

@@ -12,7 +12,7 @@ type Report struct {
 	Events  uint64
 	Entries uint64
 	Checked uint64 // operations of clients that were checked
-	Matched uint64 // entries after which the released machines had the same state
+	Matched uint64 // entries after which the released machine had the same state
 	Trace   uint64 // a hash of all events, which is equal for identical runs
 	Planned int    // the number of planned faults
 	Tally   Tally

@@ -22,11 +22,11 @@ type witness struct {
 	checkers
 	w       *world
 	machine *machine.Machine
-	release *released.Witness // the released state machines that support the cell's level, if the build has them
+	release *released.Witness // the released state machine, if the build has it and it supports the cell's level
 	index   uint64            // the last applied entry
 	chains  []uint64          // the state machine's checksum after each entry
 	checked uint64            // the number of client operations that were checked
-	matched uint64            // the number of entries after which the released state machines had the same state
+	matched uint64            // the number of entries after which the released state machine had the same state
 
 	log              logCheck
 	durability       durabilityCheck
@@ -140,9 +140,9 @@ func (x *witness) recordChanges(changes []store.Event) {
 	}
 }
 
-// matchRelease applies an entry to the released machines, too, and compares the output and the state.
+// matchRelease applies an entry to the released machine, too, and compares the output and the state.
 func (x *witness) matchRelease(data []byte, out machine.Output) {
-	if x.release.Releases() == 0 {
+	if !x.release.IsActive() {
 		return
 	}
 	err := x.release.Apply(data, x.machine, out)

@@ -4,7 +4,7 @@ package witness
 
 import "github.com/conch-lock/conch/coordinator/machine"
 
-// Available reports whether this build has the released state machines.
+// Available reports whether this build has the released state machine.
 const Available = false
 
-var machines map[string]func(machine.Limits) releasedState
+func newReleasedState(machine.Limits) releasedState { return nil }

@@ -33,6 +33,12 @@ func (s situations) noteOutput(ops []machine.Op, last uint64, out machine.Output
 	}
 }
 
+func (s situations) add(other situations) {
+	for what, n := range other {
+		s[what] += n
+	}
+}
+
 func (s situations) count(what string, occurred bool) {
 	if occurred {
 		s[what]++

@@ -6,8 +6,8 @@ import (
 	"reflect"
 )
 
-// renamedFields maps the name that a field has in a release to its current name.
-var renamedFields = map[string]string{"Asker": "Sender", "Circle": "Cycle", "Kept": "Cached", "Least": "Min"}
+// renamedFields maps the name that a field has in the release or in a recording to its current name.
+var renamedFields = map[string]string{}
 
 // currentField returns the field of a current struct that has the given name in a release, or the zero Value.
 func currentField(current reflect.Value, releasedName string) reflect.Value {
@@ -35,8 +35,6 @@ func describeDifference(was, is reflect.Value) string {
 		same = was.Int() == is.Int()
 	case was.CanUint() && is.CanUint():
 		same = was.Uint() == is.Uint()
-	case isBytes(was) && is.Kind() == reflect.String:
-		same = string(was.Bytes()) == is.String()
 	case was.Kind() != is.Kind():
 		return fmt.Sprintf(": a %v in the release, a %v today", was.Kind(), is.Kind())
 	case was.Kind() == reflect.Struct:
@@ -71,7 +69,7 @@ func fieldsDiffer(was, is reflect.Value) string {
 			continue
 		}
 		other := currentField(is, f.Name)
-		if !other.IsValid() && (was.Field(i).IsZero() || f.Name == "Hash") { // The output's Hashes field has the same hash.
+		if !other.IsValid() && was.Field(i).IsZero() {
 			continue
 		}
 		if !other.IsValid() {

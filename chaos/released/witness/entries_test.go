@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
-	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -25,40 +23,37 @@ type entryGenerator struct {
 	lasting  bool         // A single long-lived session acknowledges no reply.
 	level    machine.Level
 	target   machine.Level    // the level to which the entries rise
-	rises    int              // the number of entries until the next rise
+	rises    int              // the number of entries until the rise
 	cacher   sessions.ID      // the session that caches a lock
 	restored []*machine.Break // for the grants that the last restore has ended
 	broken   *machine.Release // for a grant that an operator has just broken
 }
 
-// newEntryGenerator returns a generator whose entries begin at the level of the first release. Depending on the seed, the level rises
-// to the target at once, half-way, or not at all. Some generators pass through the levels between.
+// firstLevel is the feature level at which the random logs begin. The recordings cover the lower levels, and the rises from them.
+const firstLevel machine.Level = 7
+
+// newEntryGenerator returns a generator whose entries begin at firstLevel. Depending on the seed, the level rises to the target at once,
+// half-way, or not at all.
 func newEntryGenerator(seed uint64, target machine.Level) *entryGenerator {
-	w := &entryGenerator{
+	return &entryGenerator{
 		Rand: rand.New(rand.NewPCG(seed, 0)), newest: map[sessions.ID]sessions.Sequence{}, large: seed%40 == 0, lasting: seed%40 == 1,
-		level: machine.Level(released.All[0].Level), target: target, rises: int(seed%3) * 125,
+		level: firstLevel, target: target, rises: int(seed%3) * 125,
 	}
-	if target > w.level+1 && seed%3 == 2 { // the runs for the release before have covered the logs that never rise
-		w.level, w.rises = target-1, 80
-	}
-	return w
 }
 
 // randomLimits returns limits that are small enough to be reached.
-func (w *entryGenerator) randomLimits() machine.Limits {
+func (w *entryGenerator) randomLimits() logLimits {
 	pick := func(from ...int) int { return from[w.IntN(len(from))] }
-	l := machine.Limits{Sessions: pick(5, 12), Claims: pick(8, 60), ClaimsOfSession: pick(3, 20), Waiters: pick(4, 30)}
-	l.Store = store.Options{KeepRevisions: uint64(pick(20, 90)), KeepMillis: int64(pick(2000, 20_000))}
-	if w.target >= 4 {
-		l.Tenures, l.Audit = pick(0, 20), pick(0, 20)
-	}
+	l := logLimits{Sessions: pick(5, 12), Claims: pick(8, 60), ClaimsOfSession: pick(3, 20), Waiters: pick(4, 30)}
+	l.KeepRevisions, l.KeepMillis = pick(20, 90), pick(2000, 20_000)
+	l.Tenures, l.Audit = pick(0, 20), pick(0, 20)
 	switch {
 	case w.large:
-		l.Store.KeepRevisions = 5
+		l.KeepRevisions = 5
 	case w.lasting:
 		l.Sessions = 1
 	default:
-		l.Store.QuotaBytes = int64(pick(0, 9000, 20_000))
+		l.QuotaBytes = pick(0, 9000, 20_000)
 	}
 	return l
 }
@@ -85,9 +80,7 @@ func (w *entryGenerator) nextEntry() ([]byte, []machine.Op) {
 		w.request++
 		ops[i] = w.nextOp()
 		c := machine.Command{Origin: uint64(w.IntN(3)), Request: w.request, Op: ops[i]}
-		if w.level > 2 || w.oneIn(200) { // These fields are malformed below level 3.
-			c.AuthRevision, c.Sender = w.randomAuthRevision(), w.randomSender()
-		}
+		c.AuthRevision, c.Sender = w.randomAuthRevision(), w.randomSender()
 		b = c.Append(b)
 	}
 	if len(ops) > 0 && w.oneIn(20) { // Corrupt any byte except the version.
@@ -111,13 +104,9 @@ func (w *entryGenerator) nextHeader() machine.Header {
 		w.level = w.target
 	}
 	h := machine.Header{Level: w.level, Millis: w.millis}
-	if w.level >= 4 {
-		w.extendHeader(&h)
-	}
-	if w.level >= 5 {
-		w.enableLevel5Rules(&h)
-	}
-	h.StartsCounters = w.level >= 7 && w.oneIn(10) // The flag must have no effect after a cell's first entry.
+	w.extendHeader(&h)
+	w.enableLevel5Rules(&h)
+	h.StartsCounters = w.oneIn(10) // The flag must have no effect after a cell's first entry.
 	if w.oneIn(3) {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
@@ -136,13 +125,13 @@ func (w *entryGenerator) nextOp() machine.Op {
 	}
 	var op machine.Op
 	switch {
-	case (w.level >= 7 && w.oneIn(8)) || (w.target >= 7 && w.oneIn(200)):
+	case w.oneIn(8):
 		op = w.level7Op()
-	case (w.level >= 6 && w.oneIn(8)) || (w.target >= 6 && w.oneIn(200)):
+	case w.oneIn(8):
 		op = w.level6Op()
-	case (w.level >= 5 && w.oneIn(4)) || (w.target >= 5 && w.oneIn(100)):
+	case w.oneIn(4):
 		op = w.level5Op()
-	case (w.level >= 4 && w.oneIn(2)) || w.oneIn(100):
+	case w.oneIn(2):
 		op = w.level4Op()
 	default:
 		op = w.plausibleOp()
@@ -209,7 +198,7 @@ func (w *entryGenerator) plausibleOp() machine.Op {
 	if w.machine.Sessions().Len() == 0 || w.oneIn(12) {
 		return w.openSessionOp()
 	}
-	if w.oneIn(5) && (w.level > 2 || w.oneIn(20)) { // These commands are malformed below level 3.
+	if w.oneIn(5) {
 		return w.operatorOp()
 	}
 	switch k := w.IntN(40); {
@@ -251,18 +240,18 @@ func (w *entryGenerator) openSessionOp() machine.Op {
 	if w.lasting {
 		o.TTL = 3_600_000
 	}
-	if w.level > 2 && w.oneIn(2) {
+	if w.oneIn(2) {
 		o.Opener = w.randomIdentity()
 	}
-	if w.level > 2 && w.oneIn(5) {
+	if w.oneIn(5) {
 		o.Lease, o.Labels, o.Wanted = true, nil, sessions.ID(w.IntN(2)*w.IntN(40))
 	}
 	return o
 }
 
-// randomHold returns limits for the hold time. Levels below 3 have no such limits.
+// randomHold returns limits for the hold time.
 func (w *entryGenerator) randomHold() (h machine.Hold) {
-	if w.level > 2 && w.oneIn(4) {
+	if w.oneIn(4) {
 		h.Min, h.Max = w.randomWait(), w.randomWait()
 	}
 	return h
@@ -328,9 +317,7 @@ func (w *entryGenerator) campaignOp() machine.Op {
 		o.Aging = 2000
 	}
 	o.Hold = w.randomHold()
-	if w.level > 2 {
-		o.Delay = w.randomWait()
-	}
+	o.Delay = w.randomWait()
 	return o
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// This file draws what level 4 added. Below level 4 these commands are malformed, so they are rare there.
+// This file draws what level 4 added.
 
 // extendHeader sets the header fields of level 4, and sometimes corrects the wall time in either direction.
 func (w *entryGenerator) extendHeader(h *machine.Header) {
@@ -233,7 +233,7 @@ func (s situations) noteState(before observed, m *machine.Machine) {
 // brokenPrefix begins the keys under which situations remembers the broken tokens of the current run.
 const brokenPrefix = "broken token "
 
-func (s situations) beginRun() {
+func (s situations) forgetTokens() {
 	maps.DeleteFunc(s, func(key string, _ int) bool { return strings.HasPrefix(key, brokenPrefix) })
 }
 

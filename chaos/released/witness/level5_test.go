@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// This file draws what level 5 added. Below level 5 these commands are malformed, so they are rare there.
+// This file draws what level 5 added.
 
 // enableLevel5Rules sets the header flags of level 5.
 func (w *entryGenerator) enableLevel5Rules(h *machine.Header) {

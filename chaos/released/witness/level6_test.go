@@ -7,8 +7,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// This file draws what level 6 added. Below level 6 these commands are malformed, so they are rare there. The nonces of
-// openWithClaim already reach the rule for clocks that are ahead.
+// This file draws what level 6 added. The nonces of openWithClaim already reach the rule for clocks that are ahead.
 
 // level6Op adds a field of level 6 to an older command.
 func (w *entryGenerator) level6Op() machine.Op {
@@ -28,9 +27,9 @@ func (w *entryGenerator) level6Op() machine.Op {
 	return &machine.Resize{Name: name, Capacity: 3, Reason: "hardware", By: w.operatorName(), Pin: true} // Most claims ask for 3.
 }
 
-// restoreFromBackup renews the current state as a restore does, and gives the result to the releases. Only then does a forced
+// restoreFromBackup renews the current state as a restore does, and gives the result to the release. Only then does a forced
 // break have a wait to end.
-func (w *entryGenerator) restoreFromBackup(old *Witness) error {
+func (w *entryGenerator) restoreFromBackup(old *Witness) (snapshot []byte, err error) {
 	for id := range w.lastSession() {
 		for _, c := range w.machine.Claims(id + 1) {
 			if c.Granted {
@@ -39,10 +38,11 @@ func (w *entryGenerator) restoreFromBackup(old *Witness) error {
 		}
 	}
 	if err := w.machine.Renew(machine.Renewal{CellIncarnation: 7, Millis: w.millis, Above: 1}); err != nil {
-		return err
+		return nil, err
 	}
 	index, term := w.machine.Applied()
-	return old.Restore(readSnapshot(w.machine.Snapshot()), index, term)
+	snapshot = readSnapshot(w.machine.Snapshot())
+	return snapshot, old.Restore(snapshot, index, term)
 }
 
 // noteLevel6 counts the situations of level 6 that show in the reply to a command.

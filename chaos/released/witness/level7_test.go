@@ -98,7 +98,6 @@ func compareCountersOfNewCell(t *testing.T, level machine.Level) {
 	header := machine.Header{Level: level, Millis: now.UnixMilli(), StartsCounters: true}
 	open := machine.Command{Request: 1, Op: &machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}}
 	entry := open.Append(header.Append(nil))
-	check(old.RaiseLevel(level, current))
 	current.Begin()
 	check(current.Apply(1, 1, entry))
 	check(old.Apply(entry, current, current.Commit()))

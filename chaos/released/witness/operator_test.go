@@ -5,7 +5,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
-// operatorOp returns a command of an operator, an administrator or a node. All of these commands are new in level 3.
+// operatorOp returns a command of an operator, an administrator or a node.
 func (w *entryGenerator) operatorOp() machine.Op {
 	switch w.IntN(12) {
 	case 0:
@@ -97,9 +97,9 @@ func (w *entryGenerator) randomIdentity() string {
 
 func (w *entryGenerator) randomCredential() string { return []string{"r", "l1", "l2", "c1"}[w.IntN(4)] }
 
-// operatorName returns the name of an operator, or "". A name is malformed below level 3.
+// operatorName returns the name of an operator, or "".
 func (w *entryGenerator) operatorName() string {
-	if w.level > 2 && w.oneIn(2) {
+	if w.oneIn(2) {
 		return "root@host"
 	}
 	return ""

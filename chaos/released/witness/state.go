@@ -2,8 +2,8 @@ package witness
 
 import "io"
 
-// releasedState is the part of a released state machine that a Witness uses. The interface hides the types, which differ in every
-// release.
+// releasedState is the part of the released state machine that a Witness uses. The interface hides the release's types,
+// which a plain build does not have.
 type releasedState interface {
 	Begin()
 	Apply(index, term uint64, data []byte) error
@@ -12,14 +12,9 @@ type releasedState interface {
 	stateHash() [32]byte
 	openSnapshot() Snapshot
 	Restore(r io.Reader, index, term uint64) error
-	close()
-}
-
-// stateWithCells is the state of a release that has a cell directory.
-type stateWithCells struct {
-	releasedState
 	// firstStateHash returns the hash of the initial state of the cell with the given number.
-	firstStateHash func(number uint64) ([32]byte, error)
+	firstStateHash(number uint64) ([32]byte, error)
+	Close()
 }
 
 // Snapshot iterates over an encoded state. See [store.Snapshot].

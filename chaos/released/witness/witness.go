@@ -4,78 +4,54 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
-	"slices"
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// Witness runs the released state machines alongside the current state machine.
-type Witness struct{ machines []releasedMachine }
-
-// releasedMachine is the state machine of a release.
-type releasedMachine struct {
-	released.Release
-	releasedState
+// Witness runs the newest release's state machine alongside the current state machine.
+type Witness struct {
+	old releasedState // nil if the witness is not active
 }
 
-// New returns the witness for a new cell. The witness checks only the releases whose state machines this build has.
-func New(l machine.Limits) *Witness {
-	w := &Witness{}
-	for _, r := range released.All {
-		if newState, ok := machines[r.Commit]; ok {
-			w.machines = append(w.machines, releasedMachine{r, newState(l)})
-		}
+// New returns the witness for a new cell.
+func New(l machine.Limits) *Witness { return &Witness{newReleasedState(l)} }
+
+// IsActive reports whether this build has the released state machine, and the release supports the cell's feature level. The methods of
+// a witness that is not active do nothing.
+func (w *Witness) IsActive() bool { return w.old != nil }
+
+// RaiseLevel must be called before the current machine applies an entry of a higher feature level. If the release does not support that
+// level, RaiseLevel compares the states one last time, and closes the witness.
+func (w *Witness) RaiseLevel(to machine.Level, current *machine.Machine) error {
+	if to <= machine.Level(released.Newest().Level) {
+		return nil
 	}
-	return w
-}
-
-// Releases returns how many releases support the cell's feature level.
-func (w *Witness) Releases() int { return len(w.machines) }
-
-// RaiseLevel must be called before the current machine applies an entry of a higher feature level. It drops the releases that do not
-// support that level, after comparing their states one last time.
-func (w *Witness) RaiseLevel(to machine.Level, current *machine.Machine) (err error) {
-	w.machines = slices.DeleteFunc(w.machines, func(p releasedMachine) bool {
-		if machine.Level(p.Level) >= to {
-			return false
-		}
-		if err == nil {
-			err = p.compareHash(current)
-		}
-		p.close()
-		return true
-	})
-	return err
+	defer w.Close()
+	return w.Compare(current)
 }
 
 // Apply applies the entry that the current machine has just applied in a batch of its own. It compares the outputs and the state
 // sizes.
 func (w *Witness) Apply(data []byte, current *machine.Machine, got machine.Output) error {
-	if len(w.machines) == 0 {
+	if !w.IsActive() {
 		return nil
 	}
-	is := hashedOutput{got, computeHashes(got.Hashes)}
-	for _, p := range w.machines {
-		if err := p.applyAndCompare(data, current, is); err != nil {
-			return fmt.Errorf("%s: %w", p, err)
-		}
-	}
-	return nil
+	return w.applyHashed(data, current, hashOutput(got))
 }
 
-func (p releasedMachine) applyAndCompare(data []byte, current *machine.Machine, got hashedOutput) error {
-	p.Begin()
+func (w *Witness) applyHashed(data []byte, current *machine.Machine, got hashedOutput) error {
+	w.old.Begin()
 	index, term := current.Applied()
-	err := p.Apply(index, term, data)
-	was := p.commitOutput()
+	err := w.old.Apply(index, term, data)
+	was := w.old.commitOutput()
 	if err != nil {
 		return fmt.Errorf("the release cannot apply it: %w", err)
 	}
 	if d := firstDifference(was, got); d != "" {
 		return fmt.Errorf("the output differs at %s", d)
 	}
-	if was, is := p.stateBytes(), current.Store().Bytes(); was != is {
+	if was, is := w.old.stateBytes(), current.Store().Bytes(); was != is {
 		return fmt.Errorf("the state has %d bytes in the release, %d today", was, is)
 	}
 	return nil
@@ -87,18 +63,19 @@ type hashedOutput struct {
 	Hashes []outputHash
 }
 
-// outputHash holds a state hash under both field names that releases use.
+// outputHash is a machine.HashSnapshot with the hash in place of the snapshot.
 type outputHash struct {
 	Index, Revision uint64
-	Sum, State      [sha256.Size]byte
+	State           [sha256.Size]byte
 }
 
-func computeHashes(pinned []machine.HashSnapshot) (list []outputHash) {
-	for _, p := range pinned {
-		sum := hashSnapshot(p.State)
-		list = append(list, outputHash{p.Index, p.Revision, sum, sum})
+// hashOutput computes the hashes of an output, and closes their snapshots.
+func hashOutput(out machine.Output) hashedOutput {
+	hashed := hashedOutput{Output: out}
+	for _, h := range out.Hashes {
+		hashed.Hashes = append(hashed.Hashes, outputHash{h.Index, h.Revision, hashSnapshot(h.State)})
 	}
-	return list
+	return hashed
 }
 
 // hashSnapshot returns the hash of a snapshot, and closes the snapshot.
@@ -115,35 +92,30 @@ func hashSnapshot(s Snapshot) (sum [sha256.Size]byte) {
 
 // Compare compares the hashes of the states.
 func (w *Witness) Compare(current *machine.Machine) error {
-	for _, p := range w.machines {
-		if err := p.compareHash(current); err != nil {
-			return err
-		}
+	if !w.IsActive() {
+		return nil
+	}
+	if was, is := w.old.stateHash(), current.Store().Hash(); was != is {
+		return fmt.Errorf("the state has the hash %x in the release, %x today", was, is)
 	}
 	return nil
 }
 
-func (p releasedMachine) compareHash(current *machine.Machine) error {
-	if was, is := p.stateHash(), current.Store().Hash(); was != is {
-		return fmt.Errorf("%s: the state has the hash %x in the release, %x today", p, was, is)
-	}
-	return nil
-}
-
-// Restore restores the released state machines from a snapshot, which any version may have written.
+// Restore restores the released state machine from a snapshot, which either version may have written.
 func (w *Witness) Restore(snapshot []byte, index, term uint64) error {
-	for _, p := range w.machines {
-		if err := p.Restore(bytes.NewReader(snapshot), index, term); err != nil {
-			return fmt.Errorf("%s: %w", p, err)
-		}
+	if !w.IsActive() {
+		return nil
+	}
+	if err := w.old.Restore(bytes.NewReader(snapshot), index, term); err != nil {
+		return fmt.Errorf("the release cannot read the snapshot: %w", err)
 	}
 	return nil
 }
 
-// Close frees the states.
+// Close frees the state.
 func (w *Witness) Close() {
-	for _, p := range w.machines {
-		p.close()
+	if w.IsActive() {
+		w.old.Close()
+		w.old = nil
 	}
-	w.machines = nil
 }
