@@ -16,7 +16,6 @@ type checkers struct {
 	lifetimes    *lifetimeCheck
 	tokens       *invariants.TokenChecker
 	holders      *invariants.HolderChecker
-	delays       *invariants.DelayChecker
 	losses       *invariants.LossChecker
 	resizes      *invariants.ResizeChecker
 	elections    *invariants.ElectionChecker
@@ -37,20 +36,19 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		lifetimes:    &lifetimeCheck{sessions: map[sessions.ID]*sessionLifetime{}},
 		tokens:       invariants.NewTokenChecker(),
 		holders:      invariants.NewHolderChecker(),
-		delays:       invariants.NewDelayChecker(),
+		losses:       invariants.NewLossChecker(),
 		resizes:      &invariants.ResizeChecker{},
 		keys:         invariants.NewKeyChecker(keyNames[:]),
 		featureLevel: invariants.NewLevelChecker(initialLevel),
 	}
 	earliest := w.settings.epoch - 24*time.Hour.Milliseconds() // The first leader's clock may be wrong.
 	c.tokens.StartAbove(locks.Token(machine.Watermark(earliest)))
-	c.losses = invariants.NewLossChecker(c.delays)
 	fifo := invariants.NewFIFOChecker(c.holders)
 	waits := invariants.NewWaitChecker(c.holders)
 	predecessors := invariants.NewPredecessorChecker(c.tokens)
 	c.elections = invariants.NewElectionChecker(predecessors)
 	c.auth = invariants.NewAuthChecker(c.lifetimes.identityOf)
-	usage := invariants.UsageSources{Auth: c.auth, Delays: c.delays, FIFO: fifo, Keys: c.keys, Waits: waits}
+	usage := invariants.UsageSources{Auth: c.auth, FIFO: fifo, Keys: c.keys, Losses: c.losses, Waits: waits}
 	c.all = []propertyChecker{
 		{OnceOnly, invariants.NewSequenceChecker()},
 		{Levels, c.featureLevel},
@@ -61,7 +59,6 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		{Timing, waits},
 		{Permitted, c.auth},
 		{Invariants, c.holders},
-		{Timing, c.delays},
 		{Timing, c.losses},
 		{Invariants, predecessors},
 		{Invariants, c.resizes},
@@ -69,7 +66,7 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		{Interventions, invariants.NewInterventionChecker(c.losses)},
 		{Specification, c.keys},
 		{Quotas, invariants.NewQuotaChecker(usage)},
-		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Losses: c.losses, Resizes: c.resizes}},
+		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Losses: c.losses, Resizes: c.resizes}},
 		{Timing, invariants.NewRecallChecker(fifo, c.holders)},
 		{Invariants, invariants.StateChecker{}},
 	}

@@ -82,16 +82,16 @@
 //     when it could be granted (WakeupChecker).
 //   - A grant names the last tenure of its primary lock that was not cancelled (PredecessorChecker).
 //   - A try-lock waits for a cached lock until the caching client responds, and at most for the grace period (WaitChecker).
-//   - A claim waits as long as it requested. No lock is granted and no leader is elected during a lock delay. No claim
-//     waits behind a cached lock whose holder was not notified (WaitChecker, DelayChecker, RecallChecker).
+//   - A claim waits as long as it requested. No claim waits behind a cached lock whose holder was not notified
+//     (WaitChecker, RecallChecker).
 //   - A retried request gets the same response from every node, and no value is put twice (RetryChecker). A different
 //     request with the same sequence number is rejected (SequenceChecker).
 //   - A session expires only after its client's deadline for every applied keep-alive, and soon after its TTL in a
 //     healthy cell (lifetimeCheck).
-//   - From level 7 on, a grant that its holder did not release keeps its place until the holder confirms its stop, or until its
+//   - A grant that its holder did not release keeps its place until the holder confirms its stop, or until its
 //     deadline and lock delay have passed (LossChecker).
-//   - Only one client at a time works under a lock or leadership, unless an operator has forced the handover. Below level 7,
-//     every intervention and preemption is forced (checkNoOverlap).
+//   - Only one client at a time works under a lock or leadership, unless an operator has forced the handover
+//     (checkNoOverlap).
 //   - An election has one leader at a time, its terms increase by one, and each leader learns its predecessor.
 //     A leader's new value is stored, and a leader that resigned or handed over no longer leads (ElectionChecker).
 //   - Every transaction follows the specification of the key-value store. Only the end of a session changes keys

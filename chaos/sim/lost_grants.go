@@ -70,14 +70,12 @@ func (b *belief) confirmStop() {
 		}
 	}
 	if b.election != "" {
-		c.w.witness.delays.HolderStopped(b.election, b.token)
 		op := &machine.Resign{Ended: true}
 		op.Name, op.Token = b.election, b.token
 		send(op, &op.Request)
 		return
 	}
 	for _, it := range b.items {
-		c.w.witness.delays.HolderStopped(it.Name, b.token)
 		op := &machine.Release{Name: it.Name, Token: b.newestToken(), Ended: true}
 		send(op, &op.Request)
 	}
@@ -96,7 +94,7 @@ func (b *belief) isWorking() bool {
 	return c.localTime() < c.deadline
 }
 
-// mayOverlap reports whether an operator has forced the end of a grant. Below level 7, every intervention is forced.
+// mayOverlap reports whether an operator has forced the end of a grant.
 func (b *belief) mayOverlap() bool {
 	_, forced := b.by.w.witness.losses.WasTaken(b.token)
 	return forced

@@ -57,7 +57,7 @@ func (f *FIFOChecker) Check(e *AppliedEntry) error {
 	for r := range e.validResponses {
 		switch o := r.Op.(type) {
 		case *machine.Acquire:
-			if err := f.checkAcquire(r, o, e.Machine.Level()); err != nil {
+			if err := f.checkAcquire(r, o); err != nil {
 				return err
 			}
 		case *machine.Cancel:
@@ -99,8 +99,8 @@ func (f *FIFOChecker) noteEndedSessions(e *AppliedEntry) {
 }
 
 // checkAcquire queues an accepted claim. All simulated clients follow one lock order, so a deadlock error is a violation.
-func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire, level machine.Level) error {
-	if r.Reply.Code == machine.Deadlock && level >= 5 && !r.isRetry { // the first copy may have been rejected at level 4
+func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire) error {
+	if r.Reply.Code == machine.Deadlock {
 		return fmt.Errorf("claim %d of session %d keeps the lock order, and was refused as a deadlock", o.Sequence, o.Session)
 	}
 	r.wasAccepted = f.known[r.requestID()]
@@ -110,7 +110,7 @@ func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire, level machin
 	}
 	if !f.known[claim.ID] {
 		f.enqueueClaim(claim.ID, o.Items)
-		f.addToGraph(claim.ID, o, level)
+		f.addToGraph(claim.ID, o)
 		r.aloneInQueue = len(f.queues[o.Items[0].Name]) == 1
 	}
 	if o.Any {
@@ -124,7 +124,7 @@ func (f *FIFOChecker) checkGrants(e *AppliedEntry) error {
 		if err := f.narrowToGrantedLock(g.ID, g.Names); err != nil {
 			return err
 		}
-		if e.Machine.Level() >= 5 && f.promoteIfPassing(g.ID, f.holdersDuring(e.Grants)) {
+		if f.promoteIfPassing(g.ID, f.holdersDuring(e.Grants)) {
 			e.cover(NestedClaimPassed)
 			if slices.ContainsFunc(e.Output.Events, func(x machine.Event) bool { return x.Reply != nil && x.Reply.Claim == g }) {
 				e.cover(NestedClaimPassedAfterWaiting)
@@ -222,10 +222,10 @@ func (f *FIFOChecker) removeEndedSessions(later func(locks.ClaimID) bool) {
 	f.ending = left
 }
 
-// addToGraph adds a queued claim to the wait graph. l is the feature level at which the claim was accepted.
-func (f *FIFOChecker) addToGraph(id locks.ClaimID, o *machine.Acquire, l machine.Level) {
+// addToGraph adds a queued claim to the wait graph.
+func (f *FIFOChecker) addToGraph(id locks.ClaimID, o *machine.Acquire) {
 	if _, open := f.open[id]; open && f.graphClaimByID[id] == nil {
-		f.graphClaimByID[id] = &graphClaim{id: id, items: o.Items, any: o.Any, under: o.Under, mustPass: l >= 5}
+		f.graphClaimByID[id] = &graphClaim{id: id, items: o.Items, any: o.Any, under: o.Under}
 		f.graphClaims = append(f.graphClaims, f.graphClaimByID[id])
 	}
 }

@@ -63,7 +63,7 @@ func TestFIFOCheckerLetsLockHolderOvertakeOnlyWaitersThatItBlocks(t *testing.T) 
 				o.Items = append(o.Items, locks.Item{Name: n})
 			}
 			f.enqueueClaim(id, o.Items)
-			f.addToGraph(id, o, 5)
+			f.addToGraph(id, o)
 		}
 		for i, names := range test.ahead {
 			accept(claimNumber(i+1), &machine.Acquire{}, names...)

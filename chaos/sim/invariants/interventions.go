@@ -42,15 +42,13 @@ func (c *InterventionChecker) Check(e *AppliedEntry) error {
 		}
 	}
 	for r := range e.validResponses {
-		t, ok := forcedEndOf(r.Op, e.Machine.Level())
+		t, ok := forcedEndOf(r.Op)
 		previous := c.revision
 		c.revision = max(c.revision, r.Reply.Revision)
 		if !ok || !r.succeeded() || c.forcesEndedTenure(r, previous) {
 			continue
 		}
-		if e.Machine.Level() >= 5 {
-			t.note.Identity = r.Identity
-		}
+		t.note.Identity = r.Identity
 		if err := c.checkForcedEnd(t, r.Reply.Revision, e.Output); err != nil {
 			return err
 		}
@@ -86,11 +84,11 @@ type forcedEnd struct {
 	token locks.Token
 	ended locks.EndReason
 	code  machine.Code // that its holder receives
-	note  locks.Note   // in the history; nothing below level 3
+	note  locks.Note   // in the history
 }
 
-// forcedEndOf returns the effect of an operator's command at feature level l. ok is false for all other commands.
-func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
+// forcedEndOf returns the effect of an operator's command. ok is false for all other commands.
+func forcedEndOf(op machine.Op) (t forcedEnd, ok bool) {
 	switch o := op.(type) {
 	case *machine.Break:
 		t = forcedEnd{o.Name, o.Token, locks.Broken, machine.ClaimBroken, locks.Note{Reason: o.Reason, By: o.By}}
@@ -101,9 +99,6 @@ func forcedEndOf(op machine.Op, l machine.Level) (t forcedEnd, ok bool) {
 	case *machine.Transfer:
 		t = forcedEnd{o.Name, o.Token, locks.Transferred, machine.ClaimTransferred, locks.Note{Reason: o.Reason, By: o.By}}
 		ok = o.Session == 0
-	}
-	if l <= machine.Oldest {
-		t.note = locks.Note{}
 	}
 	return t, ok
 }

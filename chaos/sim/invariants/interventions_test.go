@@ -19,7 +19,7 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 	var index uint64
 	apply := func(ops ...machine.Op) machine.Output {
 		index++
-		h := machine.Header{Millis: int64(index)}
+		h := machine.Header{Level: machine.Newest, Millis: int64(index)}
 		b := h.Append(nil)
 		for i, op := range ops {
 			b = machine.Command{Origin: 1, Request: uint64(i) + 1, Op: op}.Append(b)
@@ -44,9 +44,12 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 		&machine.Transfer{Leadership: machine.Leadership{Name: "e", Token: 2}, To: 2, Reason: "x"},
 		&machine.Resign{Leadership: machine.Leadership{Name: "e", Token: 3}, Reason: "x"},
 	} {
+		if _, resigns := op.(*machine.Resign); resigns { // The successor leads only after the former leader has confirmed its stop.
+			apply(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}, Ended: true})
+		}
 		out := apply(op)
 		p := out.Results[0].Reply
-		o, ok := forcedEndOf(op, m.Level())
+		o, ok := forcedEndOf(op)
 		if p.Code != machine.OK || !ok {
 			t.Fatalf("%T has the reply code %d (message %q) and forcedEndOf returned ok = %t, want the code %d (OK) and true",
 				op, p.Code, p.Message, ok, machine.OK)
@@ -82,7 +85,7 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 			t.Errorf("checkForcedEnd of %T with another token returned the error %v, want a violation with %q", op, err, "did not do it")
 		}
 	}
-	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
+	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}); ok {
 		t.Error("forcedEndOf returned ok = true for a leader's own resignation, want true only for an operator's command")
 	}
 }

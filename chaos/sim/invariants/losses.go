@@ -21,22 +21,27 @@ var (
 	grantedBesideLost  = coverage.Register("lock granted beside a lost grant")
 	lostGrantWaitedOut = coverage.Register("lost grant kept its place until its deadline")
 	severalLocksLost   = coverage.Register("grant of several locks lost")
+	electionDelayed    = coverage.Register("election delayed after its leader was lost")
 )
 
-// lossLevel is the feature level from which a lost grant keeps its place.
-const lossLevel = 7
-
 // LossChecker checks that a grant that its holder did not release keeps its place until the holder confirms its stop, or until
-// its deadline and lock delay have passed. It computes each deadline from the keep-alives. It must follow HolderChecker and
-// DelayChecker.
+// its deadline and lock delay have passed. It computes each deadline from the keep-alives. It must follow HolderChecker.
 type LossChecker struct {
-	delays *DelayChecker
-	entry  *AppliedEntry
+	entry *AppliedEntry
 
-	sessions map[sessions.ID]*sessionDeadline
-	claims   map[locks.ClaimID][]locks.Item
-	grants   map[locks.Token]*trackedGrant
-	lost     map[locks.Name][]*trackedGrant // the lost grants that keep a place in each lock or election
+	sessions    map[sessions.ID]*sessionDeadline
+	claims      map[locks.ClaimID][]locks.Item
+	delays      map[locks.ClaimID]sessions.Duration // the lock delay that each claim has requested
+	grants      map[locks.Token]*trackedGrant
+	transferred map[locks.Token]bool           // the leaderships that their leaders handed over
+	held        map[heldName]bool              // the current grants of each lock and election
+	lost        map[locks.Name][]*trackedGrant // the lost grants that keep a place in each lock or election
+}
+
+// heldName is one lock or election of a grant.
+type heldName struct {
+	name  locks.Name
+	token locks.Token
 }
 
 type sessionDeadline struct {
@@ -51,6 +56,7 @@ type trackedGrant struct {
 	tokens  locks.Token // how many tokens it owns
 	session sessions.ID
 	items   []locks.Item
+	delay   sessions.Duration
 
 	confirmed bool   // its holder has confirmed its stop
 	forced    bool   // an operator did not wait for its holder
@@ -60,13 +66,15 @@ type trackedGrant struct {
 }
 
 // NewLossChecker returns a checker for an empty log.
-func NewLossChecker(delays *DelayChecker) *LossChecker {
+func NewLossChecker() *LossChecker {
 	return &LossChecker{
-		delays:   delays,
-		sessions: map[sessions.ID]*sessionDeadline{},
-		claims:   map[locks.ClaimID][]locks.Item{},
-		grants:   map[locks.Token]*trackedGrant{},
-		lost:     map[locks.Name][]*trackedGrant{},
+		delays:      map[locks.ClaimID]sessions.Duration{},
+		transferred: map[locks.Token]bool{},
+		held:        map[heldName]bool{},
+		sessions:    map[sessions.ID]*sessionDeadline{},
+		claims:      map[locks.ClaimID][]locks.Item{},
+		grants:      map[locks.Token]*trackedGrant{},
+		lost:        map[locks.Name][]*trackedGrant{},
 	}
 }
 
@@ -128,6 +136,19 @@ func (c *LossChecker) recordRequest(r *Response) {
 		if r.Reply.Claim != nil {
 			c.claims[r.requestID()] = o.Items
 		}
+		c.recordDelay(r.requestID(), o.Delay)
+	case *machine.Campaign:
+		c.recordDelay(r.requestID(), o.Delay)
+	case *machine.Transfer:
+		if r.succeeded() && r.isSessionRequest() {
+			c.transferred[o.Token] = true
+		}
+	}
+}
+
+func (c *LossChecker) recordDelay(id locks.ClaimID, millis uint64) {
+	if millis > 0 {
+		c.delays[id] = sessions.Duration(millis) * sessions.Millisecond
 	}
 }
 
@@ -135,7 +156,7 @@ func (c *LossChecker) recordGrant(state *machine.ClaimState) {
 	if c.grants[state.Token] != nil {
 		return
 	}
-	g := &trackedGrant{token: state.Token, tokens: 1, session: state.ID.Session}
+	g := &trackedGrant{token: state.Token, tokens: 1, session: state.ID.Session, delay: c.delays[state.ID]}
 	if state.Cached {
 		g.tokens = locks.TokenBlockSize
 	}
@@ -240,10 +261,12 @@ func (c *LossChecker) skipDeadlinesOf(id sessions.ID, forced bool) {
 
 func (c *LossChecker) checkLockRecord(r lockRecord) error {
 	for _, x := range r.Ended {
+		delete(c.held, heldName{r.name, x.Token})
 		c.endTenure(r.name, x, r.revision)
 	}
 	lost := c.places(r.name, c.entry.Machine.Now())
 	for i, h := range r.Holders {
+		c.held[heldName{r.name, h.Token}] = true
 		if h.Revision != r.revision || len(lost) == 0 {
 			continue
 		}
@@ -262,8 +285,18 @@ func (c *LossChecker) checkElectionChange(change *store.Event) error {
 	if err != nil {
 		return err
 	}
-	if r.Ended && !c.delays.transferred[r.Last.Token] {
+	if r.Delayed != 0 || r.Stopping != 0 {
+		c.entry.cover(electionDelayed)
+	}
+	if r.Ended {
+		delete(c.held, heldName{n, r.Last.Token})
+	}
+	// A leader that hands over keeps no place. A preempted leader does, although its record looks the same.
+	if r.Ended && !c.transferred[r.Last.Token] {
 		c.endTenure(n, r.Last, change.Revision())
+	}
+	if r.Leader != nil {
+		c.held[heldName{n, r.Token}] = true
 	}
 	if lost := c.places(n, c.entry.Machine.Now()); r.Leader != nil && len(lost) > 0 {
 		return c.earlyGrantError(r.Token, lost)
@@ -273,7 +306,7 @@ func (c *LossChecker) checkElectionChange(change *store.Event) error {
 
 func (c *LossChecker) earlyGrantError(t locks.Token, lost []*trackedGrant) error {
 	return fmt.Errorf("token %d was granted at %v, and the holder of token %d may be working until %v",
-		t, c.entry.Machine.Now(), lost[0].token, c.freedAt(lost[0]))
+		t, c.entry.Machine.Now(), lost[0].token, lost[0].freedAt())
 }
 
 // endTenure gives a grant that was not released its place in lock or election n.
@@ -283,10 +316,6 @@ func (c *LossChecker) endTenure(n locks.Name, x locks.Tenure, revision uint64) {
 		return
 	}
 	g.taken = x.Ended != locks.Expired && x.Ended != locks.Closed
-	if c.entry.Machine.Level() < lossLevel {
-		g.forced = g.taken
-		return
-	}
 	s := c.sessions[g.session]
 	g.forced, g.lostAt, g.deadline = g.forced || s.forced, revision, c.entry.Machine.Now()
 	if !g.forced {
@@ -298,14 +327,13 @@ func (c *LossChecker) endTenure(n locks.Name, x locks.Tenure, revision uint64) {
 	}
 }
 
-func (c *LossChecker) freedAt(g *trackedGrant) sessions.Time {
-	return g.deadline + c.delays.delayByToken[g.token]
-}
+// freedAt returns the time at which a lost grant gives up its place.
+func (g *trackedGrant) freedAt() sessions.Time { return g.deadline + g.delay }
 
 // places returns the lost grants that keep a place in n at a time.
 func (c *LossChecker) places(n locks.Name, at sessions.Time) (list []*trackedGrant) {
 	for _, g := range c.lost[n] {
-		if !g.confirmed && at < c.freedAt(g) {
+		if !g.confirmed && at < g.freedAt() {
 			list = append(list, g)
 		}
 	}

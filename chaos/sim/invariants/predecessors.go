@@ -10,8 +10,8 @@ import (
 
 var PredecessorInherited = coverage.Register("cancelled grant passed its predecessor on")
 
-// PredecessorChecker checks that a grant names the last tenure of its primary lock as its predecessor. From level 5 on, cancelled
-// grants do not count: simulated clients cancel only grants that they have not used. The checker must follow TokenChecker,
+// PredecessorChecker checks that a grant names the last tenure of its primary lock as its predecessor. Cancelled grants
+// do not count: simulated clients cancel only grants that they have not used. The checker must follow TokenChecker,
 // FIFOChecker and HolderChecker.
 type PredecessorChecker struct {
 	tokens *TokenChecker
@@ -42,7 +42,7 @@ func (c *PredecessorChecker) Check(e *AppliedEntry) error {
 				c.primary[r.Reply.Claim.ID] = o.Items[o.Primary].Name
 			}
 		case *machine.Cancel:
-			if r.succeeded() && r.Reply.WasGranted && e.Machine.Level() >= 5 {
+			if r.succeeded() && r.Reply.WasGranted {
 				c.cancels = append(c.cancels, locks.ClaimID{Session: o.Session, Sequence: o.Claim})
 			}
 		}

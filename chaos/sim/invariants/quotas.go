@@ -34,9 +34,9 @@ type QuotaChecker struct {
 // UsageSources are the checkers from whose models a QuotaChecker recounts the usage.
 type UsageSources struct {
 	Auth   *AuthChecker
-	Delays *DelayChecker
 	FIFO   *FIFOChecker
 	Keys   *KeyChecker
+	Losses *LossChecker
 	Waits  *WaitChecker
 }
 
@@ -98,10 +98,8 @@ func (c *QuotaChecker) recountUsage(m *machine.Machine) func(of string) rbac.Amo
 	for id := range c.sources.Auth.owners {
 		add(id, rbac.OpenSessions, 1)
 	}
-	for _, tokens := range c.sources.Delays.holders {
-		for t := range tokens {
-			add(c.sessionByToken[t], rbac.HeldLocks, 1)
-		}
+	for held := range c.sources.Losses.held {
+		add(c.sessionByToken[held.token], rbac.HeldLocks, 1)
 	}
 	for id := range c.sources.Waits.waiting {
 		add(id.Session, rbac.WaitingClaims, max(1, len(c.sources.FIFO.open[id]))) // a candidate has one place

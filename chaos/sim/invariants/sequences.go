@@ -35,7 +35,7 @@ func (c *SequenceChecker) Check(e *AppliedEntry) (err error) {
 		if q.Sequence == 0 {
 			continue
 		}
-		r.reusesSequence, err = c.checkRequest(r.Op, q, e.Machine.Level(), r.Reply)
+		r.reusesSequence, err = c.checkRequest(r.Op, q, r.Reply)
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (c *SequenceChecker) Check(e *AppliedEntry) (err error) {
 }
 
 // checkRequest checks the reply to a request. other reports that the sequence number belongs to a different request.
-func (c *SequenceChecker) checkRequest(op machine.Op, q machine.Request, l machine.Level, p machine.Reply) (other bool, err error) {
+func (c *SequenceChecker) checkRequest(op machine.Op, q machine.Request, p machine.Reply) (other bool, err error) {
 	switch p.Code {
 	case machine.SessionNotFound, machine.SequenceTooOld, machine.LimitReached:
 		return false, nil // the request is not remembered
@@ -66,7 +66,7 @@ func (c *SequenceChecker) checkRequest(op machine.Op, q machine.Request, l machi
 	switch {
 	case !known:
 		// What was cancelled before it came was not known then.
-		c.first[id] = requestSummary{sum, l >= 4 && p.Code != machine.ClaimCancelled}
+		c.first[id] = requestSummary{sum, p.Code != machine.ClaimCancelled}
 	case sum == first.sum:
 	case first.compared && p.Code != machine.InvalidArgument:
 		return true, fmt.Errorf("%T %v, whose sequence belongs to another request, was answered %+v", op, id, p)

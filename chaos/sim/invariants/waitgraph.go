@@ -18,8 +18,6 @@ type graphClaim struct {
 	items []locks.Item
 	any   bool
 	under []locks.Token
-	// mustPass: it was accepted at level 5, so the cell has to grant it as soon as it may pass.
-	mustPass bool
 }
 
 // isBlockedBy reports whether one of the grants keeps a waiter from lock n, directly or through other waiters.

@@ -37,7 +37,7 @@ type WaitChecker struct {
 	cachedBy map[locks.ClaimID]locks.Name // the lock of each claim that asked for caching
 }
 
-// gracePeriod is how much longer a claim with a short wait may wait behind a cached lock, from level 5 on.
+// gracePeriod is how much longer a claim with a short wait may wait behind a cached lock.
 type gracePeriod struct {
 	until sessions.Time
 	lock  locks.Name // empty if the claim is for several locks
@@ -110,7 +110,7 @@ func (c *WaitChecker) checkResponse(e *AppliedEntry, r *Response) error {
 			c.cachedBy[claim.ID] = o.Items[0].Name
 		}
 		if claim != nil && !claim.Granted {
-			if !r.wasAccepted && e.Machine.Level() >= 5 {
+			if !r.wasAccepted {
 				c.allowGrace(claim.ID, o, c.isCached(o, e.Output), r.aloneInQueue)
 			}
 			if o.Try {

@@ -11,11 +11,10 @@ import (
 var longQueue = coverage.Register("more than 1,000 waiters")
 
 // WakeupChecker checks that no claim keeps waiting when it could be granted. It must follow FIFOChecker, HolderChecker,
-// DelayChecker, LossChecker and ResizeChecker, whose models it reads.
+// LossChecker and ResizeChecker, whose models it reads.
 type WakeupChecker struct {
 	FIFO    *FIFOChecker
 	Holders *HolderChecker
-	Delays  *DelayChecker
 	Losses  *LossChecker
 	Resizes *ResizeChecker
 }
@@ -28,9 +27,7 @@ func (c *WakeupChecker) Check(e *AppliedEntry) error {
 	if err := c.applyCurrentCapacity(); err != nil {
 		return err
 	}
-	delayed := func(it locks.Item) bool {
-		return e.Machine.Done() < c.Delays.delayedUntil[it.Name] || c.Losses.blocks(it, c.Holders.HoldersOf(it.Name))
-	}
+	delayed := func(it locks.Item) bool { return c.Losses.blocks(it, c.Holders.HoldersOf(it.Name)) }
 	if err := c.FIFO.checkQueueHeads(c.Holders.HoldersOf, delayed); err != nil {
 		return err
 	}
@@ -55,8 +52,8 @@ func (c *WakeupChecker) applyCurrentCapacity() error {
 	return nil
 }
 
-// checkQueueHeads returns an error if a claim is at the head of all its queues, and neither holders nor a lock delay prevent its
-// grant. holders lists a lock's holders, and delayed reports whether a lock delay or a lost grant is in the way.
+// checkQueueHeads returns an error if a claim is at the head of all its queues, and neither holders nor lost grants prevent its
+// grant. holders lists a lock's holders, and delayed reports whether a lost grant is in the way.
 func (f *FIFOChecker) checkQueueHeads(holders func(locks.Name) []locks.Holder, delayed func(locks.Item) bool) error {
 	for name, q := range f.queues {
 		if len(q) == 0 {
@@ -81,7 +78,7 @@ func (f *FIFOChecker) checkNestedClaims(holders func(locks.Name) []locks.Holder,
 	f.pruneGraph()
 	g := waitGraph{f.graphClaims, holders}
 	for _, c := range f.graphClaims {
-		if len(c.under) == 0 || !c.mustPass {
+		if len(c.under) == 0 {
 			continue
 		}
 		decides := func(x locks.Item) bool {
