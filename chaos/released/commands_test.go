@@ -1,11 +1,8 @@
 package released
 
 import (
-	"cmp"
-	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +13,9 @@ import (
 
 // correctedDefaults lists the flags whose default in the newest release gave a wrong result. The flags still accept the same values.
 var correctedDefaults []string
+
+// removedCommands lists the hidden commands of the newest release that are gone. The manual of that release shows none of them.
+var removedCommands = []string{"conch once ls", "conch once pause", "conch once resume", "conch once rm", "conch once status"}
 
 // TestCommandsAreCompatibleWithNewestRelease checks that every command and documented flag of the newest release still exists, with the
 // same shorthand, type, default and environment variable. The manual shows no hidden flag, so a flag that the release hides may go.
@@ -32,37 +32,13 @@ func TestCommandsAreCompatibleWithNewestRelease(t *testing.T) {
 		t.Fatalf("the released conch lists %d commands and flags, want at least 400", len(old))
 	}
 	current := commandlist.Lines(cli.New().Commands(), true)
-	old = withDeclaredVariables(t, old, current)
 	for _, line := range missingLines(old, current) {
 		if slices.ContainsFunc(correctedDefaults, func(flag string) bool { return strings.HasPrefix(line, flag) }) {
 			continue
 		}
-		t.Errorf("the released command or flag %q is missing or changed in the current conch, want it unchanged", line)
-	}
-}
-
-var flagLine = regexp.MustCompile(`^(.* --([a-z-]+) .*, variable )\["?(\w*)"?\]$`)
-
-// withDeclaredVariables rewrites the lines of 1.7.0, in which every flag had a variable without declaring it. A flag may lose its variable
-// only if the upgrade steps list that variable.
-func withDeclaredVariables(t *testing.T, old, current []string) []string {
-	steps, err := os.ReadFile("../../docs/upgrading.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, removed, _ := strings.Cut(string(steps), "### Removed variables\n")
-	removed, _, _ = strings.Cut(removed, "\n#")
-	for i, line := range old {
-		m := flagLine.FindStringSubmatch(line)
-		if m == nil || slices.Contains([]string{"help", "long", "version"}, m[2]) {
+		if slices.ContainsFunc(removedCommands, func(command string) bool { return strings.HasPrefix(line+" ", command+" ") }) {
 			continue
 		}
-		name := cmp.Or(m[3], "CONCH_"+strings.ToUpper(strings.ReplaceAll(m[2], "-", "_")))
-		old[i] = fmt.Sprintf("%s[%q]", m[1], name)
-		isListed := strings.Contains(removed, "`"+strings.TrimPrefix(name, "CONCH_")+"`")
-		if without := m[1] + "[]"; isListed && slices.Contains(current, without) {
-			old[i] = without
-		}
+		t.Errorf("the released command or flag %q is missing or changed in the current conch, want it unchanged", line)
 	}
-	return old
 }

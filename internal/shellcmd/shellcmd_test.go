@@ -14,11 +14,11 @@ func TestFormatQuotesValuesForTheShell(t *testing.T) {
 		values   []string
 		want     string
 	}{
-		{"conch once status %s", []string{"team-a/backup_1.x"}, "conch once status team-a/backup_1.x"},
-		{"conch once status %s", []string{"büro/備份"}, "conch once status büro/備份"},
-		{"conch once status %s", []string{"x;>marker"}, "conch once status 'x;>marker'"},
-		{"conch once status %s", []string{"--help"}, "conch once status -- --help"},
-		{"conch once status %s", []string{"a\u202eb"}, `conch once status $'a\342\200\256b'`},
+		{"conch jobs status %s", []string{"team-a/backup_1.x"}, "conch jobs status team-a/backup_1.x"},
+		{"conch jobs status %s", []string{"büro/備份"}, "conch jobs status büro/備份"},
+		{"conch jobs status %s", []string{"x;>marker"}, "conch jobs status 'x;>marker'"},
+		{"conch jobs status %s", []string{"--help"}, "conch jobs status -- --help"},
+		{"conch jobs status %s", []string{"a\u202eb"}, `conch jobs status $'a\342\200\256b'`},
 		{"conch cells move %s %s", []string{"%s", "n1"}, "conch cells move %s n1"},
 		{"conch cells move %s %s", []string{"a", "-n"}, "conch cells move -- a -n"},
 		{"conch cells move %s --on=NODES", []string{"a"}, "conch cells move a --on NODES"},

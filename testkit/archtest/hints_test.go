@@ -60,7 +60,7 @@ func TestSuggestedCommandsShellQuoteTheirArguments(t *testing.T) {
 
 func TestShellQuotingRuleRejectsUnquotedArguments(t *testing.T) {
 	for _, c := range []struct{ accepted, rejected string }{
-		{`f("see %s", shellcmd.Format("conch once status %s", n))`, `f("see conch once status %s", n)`},
+		{`f("see %s", shellcmd.Format("conch jobs status %s", n))`, `f("see conch jobs status %s", n)`},
 		{`f("see conch sessions end %d", n)`, `f("see conch sessions end %d --reason %[2]q", n, r)`},
 		{`f("see conch locks ls: " + n)`, `f("see conch " + "locks show " + Escape(n) + " for more")`},
 		{`c += " --cell " + shellcmd.Quote(n)`, `c += " --cell " + n`},

@@ -60,7 +60,7 @@ def test_a_pause_is_kept_when_it_races_with_the_record(relay, relayed, name):
 
     def pause_before_the_write(method, body):
         if method == "txn" and pauses:
-            cli("once", "pause", pauses.pop())
+            cli("jobs", "pause", pauses.pop())
 
     def job(lock, run):
         pauses.append(name)

@@ -43,20 +43,20 @@ def test_fields_of_newer_writers_survive(name):
 
 def test_a_pause_during_a_run_ends_the_retries(name):
     def pause(lock, run):
-        cli("once", "pause", name)
+        cli("jobs", "pause", name)
         raise conch.ConchError("FAILED", "before the pause")
 
     with raises("FAILED"):
         conch.once(name, pause, every=YEAR, retry=True)
     with conch.lock(name):
         assert conch.once(name, print, every=YEAR, retry=True).paused
-    cli("once", "resume", name)
+    cli("jobs", "resume", name)
     resumed = conch.once(name, print, every=YEAR, retry=True)
     assert (resumed.ran, resumed.paused) == (False, False)
 
 
 def test_a_job_that_is_removed_while_it_runs_stays_removed(name):
-    assert conch.once(name, lambda lock, run: cli("once", "rm", name), every=YEAR)
+    assert conch.once(name, lambda lock, run: cli("jobs", "rm", name), every=YEAR)
     assert conch.get("once/" + name) is None
 
 

@@ -37,6 +37,12 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 			return cmd, err
 		}
 	}
+	if cmd.Name() == "once" && len(words) > 0 {
+		if err := checkOnceVerb(cmd, rest, words); err != nil {
+			_ = cmd.ParseFlags(rest) // parse --output, which selects the format of the error
+			return cmd, err
+		}
+	}
 	if len(words) <= most || (!cmd.HasSubCommands() && !app.TakesCommand(cmd)) {
 		return cmd, nil
 	}

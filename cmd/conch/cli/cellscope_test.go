@@ -108,7 +108,7 @@ func (p *cellProbe) validArguments(cmd *cobra.Command) []string {
 		"elect":            "x -- true",
 	}[path]
 	if !ok {
-		_, rest, _ = strings.Cut(cmd.Example, "conch "+strings.Replace(path, "once ", "jobs ", 1)) // Aliases share their examples.
+		_, rest, _ = strings.Cut(cmd.Example, "conch "+path)
 		rest = quotedString.ReplaceAllString(rest[:strings.IndexAny(rest+"\n", "\n|#<>")], "text")
 		rest = exampleHost.ReplaceAllString(rest, "${1}"+p.endpoint)
 	}

@@ -48,7 +48,7 @@ var sharedVariables = map[string]struct{ meaning, groups string }{
 	"CONCH_BLOCK":              {"an identity to block in a restore", "cells create, node"},
 	"CONCH_REVOKE_CREDENTIALS": {"the file for the only token that a restore leaves", "cells create, node"},
 	"CONCH_CLUSTER":            {"the cluster's name", "certs create, node, snapshot save"},
-	"CONCH_CHECK":              {"only check, and report a problem in the exit code", "holder, jobs ls, once ls, status"},
+	"CONCH_CHECK":              {"only check, and report a problem in the exit code", "holder, jobs ls, status"},
 	"CONCH_DRY_RUN":            {"change nothing", "import etcd, import zookeeper, node"},
 	"CONCH_EXACTLY":            {"the only name of a grant", "auth grant add, auth grant rm"},
 	"CONCH_IF_MOD_REVISION":    {"a condition of a write", "kv del, kv put"},

@@ -92,7 +92,7 @@ func TestShellCompletionOffersLockElectionJobKeyAndNodeNames(t *testing.T) {
 	c.mustRun("once", "report", "--every", "24h", "--", "true")
 	for typed, want := range map[string]string{
 		"lock ba": "back/größe backup :4", "locks show --endpoints " + c.endpoints + " d": "deploy :4", "elections show ": "primary :4",
-		"once status ": "report :4", "kv get o": "once/report :4", "members remove ": "n1 :4", "locks show x ": ":4", "lock x -- ": ":0",
+		"jobs status ": "report :4", "kv get o": "once/report :4", "members remove ": "n1 :4", "locks show x ": ":4", "lock x -- ": ":0",
 	} {
 		cmd := c.newCommand(append([]string{"__complete"}, strings.Split(typed, " ")...)...)
 		cmd.Env = append(cmd.Env, "CONCH_TIMEOUT=2m")

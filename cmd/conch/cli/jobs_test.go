@@ -8,26 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/sdk/once"
 	"github.com/conch-lock/conch/testkit/tier"
 )
-
-func TestJobsSubcommandsAlsoWorkAfterOnce(t *testing.T) {
-	transcript := func(group string) (text string) {
-		c := cellWithRuns(t, nightlyRun(0, 3))
-		c.Set(&api.StatusResponse{Level: 5})
-		for _, line := range []string{"ls", "list", "status backup", "pause backup", "resume backup", "rm backup"} {
-			got := execute(c, strings.Fields(group+" "+line)...)
-			checkExit(t, group+" "+line, got, 0)
-			text += formatTranscript(line, got)
-		}
-		return text
-	}
-	if jobs, alias := transcript("jobs"), transcript("once"); jobs != alias {
-		t.Errorf("conch once printed\n%s\nwant the same as conch jobs:\n%s", alias, jobs)
-	}
-}
 
 func TestWaitingManualRunSaysThatItRunsJobOnceMore(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for the first status message")

@@ -177,17 +177,17 @@ func TestOnceStatusMatchesGoldenFileAndRejectsInvalidRecord(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(4, 0), failed, nightlyRun(1, -1), nightlyRun(0, -1))
 	c.Set(&api.CheckTokenResponse{Current: true})
 	var script strings.Builder
-	script.WriteString(execute(c, "once", "status", "backup").out)
-	script.WriteString(execute(c, "once", "status", "backup", "-o", "json").out)
-	script.WriteString(execute(c, "once", "ls").out)
-	script.WriteString(execute(c, "once", "ls", "-o", "json").out)
+	script.WriteString(execute(c, "jobs", "status", "backup").out)
+	script.WriteString(execute(c, "jobs", "status", "backup", "-o", "json").out)
+	script.WriteString(execute(c, "jobs", "ls").out)
+	script.WriteString(execute(c, "jobs", "ls", "-o", "json").out)
 	c = cellWithRuns(t, nightlyRun(4, 0))
-	script.WriteString(execute(c, "once", "status", "backup").out)
+	script.WriteString(execute(c, "jobs", "status", "backup").out)
 	c = cellWithRuns(t)
-	script.WriteString(execute(c, "once", "status", "backup").out)
+	script.WriteString(execute(c, "jobs", "status", "backup").out)
 	checkGolden(t, "once.txt", script.String())
 	c.Put(once.Key("backup"), "nonsense", 0)
-	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
+	for _, line := range []string{"jobs status backup", "once backup --every 24h -- true"} {
 		got := execute(c, strings.Fields(line)...)
 		if got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
 			t.Errorf("%s with an invalid record: got %v, want exit code %d and %q in stderr",
@@ -199,7 +199,7 @@ func TestOnceStatusMatchesGoldenFileAndRejectsInvalidRecord(t *testing.T) {
 // TestOnceAcceptsSubcommandNameAsJobName checks that with --every, the argument after once is a job name even if it is also the name
 // of a subcommand.
 func TestOnceAcceptsSubcommandNameAsJobName(t *testing.T) {
-	names := []string{"help", "ls", "run"}
+	names := append([]string{"help"}, jobsVerbs...)
 	a, _, _ := newTestApp(nil, nil, nil)
 	once, _, err := newRootCommand(a).Find([]string{"once"})
 	if err != nil {
@@ -222,6 +222,17 @@ func TestOnceAcceptsSubcommandNameAsJobName(t *testing.T) {
 	}
 }
 
+func TestOnceWithScheduleInEnvironmentRunsNoJobNamedLikeJobsSubcommand(t *testing.T) {
+	c, env := cellWithRuns(t, nightlyRun(1, 0)), map[string]string{"CONCH_EVERY": "24h"}
+	if got := executeWith(c, env, "once", "notify", "--", "true"); got.code != 0 {
+		t.Fatalf("conch once notify -- true: got %v, want exit code 0", got)
+	}
+	for _, verb := range []string{"ls", "status", "pause", "resume", "rm"} {
+		got := executeWith(c, env, "once", verb, "--", "true", "--every")
+		checkExit(t, "once "+verb, got, app.ExitUsage, "did you mean conch jobs "+verb+"?")
+	}
+}
+
 // TestOnceRunRejectsScheduleFlags inserts run into a crontab line, and checks that the error says which flags to remove.
 func TestOnceRunRejectsScheduleFlags(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
@@ -239,10 +250,10 @@ func TestOnceRunRejectsScheduleFlags(t *testing.T) {
 func TestOnceRejectsKeyWhoseValueIsNotAJobRecord(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{
-			"once ls":                        0,
+			"jobs ls":                        0,
 			"once backup --every 1h -- true": 1,
 			"once run backup -- true":        1,
-			"once status backup":             1,
+			"jobs status backup":             1,
 		} {
 			c := cellWithRuns(t)
 			c.Put(once.Key("backup"), value, 0)

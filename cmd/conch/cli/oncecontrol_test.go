@@ -20,24 +20,24 @@ func TestOncePauseResumeAndRmTakeEffectAndAreAudited(t *testing.T) {
 		code   int
 		output string
 	}{
-		{"once ls", 0, "exit code 3"},
-		{"once ls --check", 1, "conch: job backup failed with exit code 3"},
-		{"once ls --check -o json", 1, `"problem":"failed with exit code 3"`},
-		{"once ls --check other", 1, `no job whose name starts with "other"`},
-		{"once pause bakup", 1, `job "bakup" not found`},
-		{"once pause backup --for 0s", 64, "--for must be between 1s and 366d"},
-		{"once pause backup --every 1h -- true", 64, "takes no schedule and no command"},
-		{"once resume backup", 0, "backup is not paused"},
-		{"once pause backup --for 2h --reason migration", 0, "paused backup until 14:00:00"},
+		{"jobs ls", 0, "exit code 3"},
+		{"jobs ls --check", 1, "conch: job backup failed with exit code 3"},
+		{"jobs ls --check -o json", 1, `"problem":"failed with exit code 3"`},
+		{"jobs ls --check other", 1, `no job whose name starts with "other"`},
+		{"jobs pause bakup", 1, `job "bakup" not found`},
+		{"jobs pause backup --for 0s", 64, "--for must be between 1s and 366d"},
+		{"once pause backup --every 1h -- true", 64, "did you mean conch jobs pause?"},
+		{"jobs resume backup", 0, "backup is not paused"},
+		{"jobs pause backup --for 2h --reason migration", 0, "paused backup until 14:00:00"},
 		{"once backup --every 24h -E 7 -- false", 7, "until 14:00:00: migration"},
-		{"once ls", 0, "paused until 14:00:00"},
-		{"once pause backup -o json", 0, `"until":null`},
-		{"once status backup", 0, "until it is resumed"},
-		{"once resume backup", 0, "resumed backup"},
+		{"jobs ls", 0, "paused until 14:00:00"},
+		{"jobs pause backup -o json", 0, `"until":null`},
+		{"jobs status backup", 0, "until it is resumed"},
+		{"jobs resume backup", 0, "resumed backup"},
 		{"once backup --every 24h -- true", 0, ""},
-		{"once ls --check", 0, "succeeded"},
-		{"once rm backup", 0, "removed backup"},
-		{"once rm backup", 1, "not found"},
+		{"jobs ls --check", 0, "succeeded"},
+		{"jobs rm backup", 0, "removed backup"},
+		{"jobs rm backup", 1, "not found"},
 		{"audit", 0, "pause keys once/backup: migration (for 2h)"},
 		{"audit", 0, "resume keys once/backup"},
 		{"audit", 0, "remove keys once/backup"},
@@ -64,10 +64,10 @@ func TestStatusCheckPassesDespiteFailedJob(t *testing.T) {
 func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
 	c := cellWithRuns(t)
 	c.Set(&api.StatusResponse{Level: 5})
-	if got := execute(c, "once", "rm", "backup"); got.code != 0 {
-		t.Errorf("once rm: got %v, want exit code 0", got)
-	} else if list := execute(c, "once", "ls").out; strings.Contains(list, "backup") {
-		t.Errorf("after once rm, once ls printed %q, want no job backup in it", list)
+	if got := execute(c, "jobs", "rm", "backup"); got.code != 0 {
+		t.Errorf("jobs rm: got %v, want exit code 0", got)
+	} else if list := execute(c, "jobs", "ls").out; strings.Contains(list, "backup") {
+		t.Errorf("after jobs rm, jobs ls printed %q, want no job backup in it", list)
 	}
 }
 
@@ -89,14 +89,14 @@ func TestOnceRmDeletesLastRunKeyOnlyIfWrittenByGocron(t *testing.T) {
 		record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, AtMillis: tt.at, Runs: []once.Run{nightlyRun(1, 0)}})
 		c.Put(once.Key("backup"), string(record), 0)
 		c.Put("backup/last", tt.value, 0)
-		got := execute(c, "once", "rm", "backup")
+		got := execute(c, "jobs", "rm", "backup")
 		removed := execute(c, "kv", "get", "backup/last").code != 0
 		checkExit(t, name, got, 0)
 		if got.err != "" {
 			t.Errorf("%s: stderr is %q, want none", name, got.err)
 		}
 		if removed != tt.removed {
-			t.Errorf("%s: once rm %s the key backup/last, want it %s", name, map[bool]string{true: "deleted", false: "kept"}[removed],
+			t.Errorf("%s: jobs rm %s the key backup/last, want it %s", name, map[bool]string{true: "deleted", false: "kept"}[removed],
 				map[bool]string{true: "deleted", false: "kept"}[tt.removed])
 		}
 	}

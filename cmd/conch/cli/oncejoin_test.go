@@ -34,7 +34,7 @@ func TestOnceJoinExitsWithOutcomeOfRecordedRun(t *testing.T) {
 		c := cellWithRuns(t, tt.run)
 		c.Set(&api.StatusResponse{Level: 5})
 		if tt.paused {
-			execute(c, "once", "pause", "backup")
+			execute(c, "jobs", "pause", "backup")
 		}
 		got := execute(c, strings.Fields("once backup --every 24h --join "+tt.flags+" -- false")...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.says) {
@@ -54,16 +54,16 @@ func TestOnceAttemptsFlagLimitsRunsOfFailingCommand(t *testing.T) {
 	if strings.Count(got.err, "retrying") != 1 {
 		t.Errorf("once --attempts 2: stderr is %q, want \"retrying\" once", got.err)
 	}
-	if status := execute(c, "once", "status", "backup"); !strings.Contains(status.out, "exit code 3, 2nd run of 2") {
-		t.Errorf("once status: got %v, want %q in stdout", status, "exit code 3, 2nd run of 2")
+	if status := execute(c, "jobs", "status", "backup"); !strings.Contains(status.out, "exit code 3, 2nd run of 2") {
+		t.Errorf("jobs status: got %v, want %q in stdout", status, "exit code 3, 2nd run of 2")
 	}
 }
 
 func TestOnceStatusEscapesControlCharactersInJobStderr(t *testing.T) {
 	failed := nightlyRun(0, 3)
 	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
-	got := execute(cellWithRuns(t, failed), "once", "status", "backup")
+	got := execute(cellWithRuns(t, failed), "jobs", "status", "backup")
 	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.Contains(got.out, want) {
-		t.Errorf("once status: got %v, want %q in stdout", got, want)
+		t.Errorf("jobs status: got %v, want %q in stdout", got, want)
 	}
 }

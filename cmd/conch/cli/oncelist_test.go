@@ -22,9 +22,9 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"once ls --check", 4 * time.Second, app.ExitFailed, "job c lost its lock"},
-		{"once ls --check", 6 * time.Second, app.ExitNoCluster, "no response within 5s"},
-		{"once resume --prefix c", 4 * time.Second, 0, "c2 is not paused"},
+		{"jobs ls --check", 4 * time.Second, app.ExitFailed, "job c lost its lock"},
+		{"jobs ls --check", 6 * time.Second, app.ExitNoCluster, "no response within 5s"},
+		{"jobs resume --prefix c", 4 * time.Second, 0, "c2 is not paused"},
 		{"locks keys", 4 * time.Second, 0, "etcd-c"},
 		{"kv get --prefix etcd- --descending", 4 * time.Second, 0, "etcd-c"},
 		{"auth enable", 4 * time.Second, app.ExitFailed, "3 sessions open"},
@@ -63,15 +63,15 @@ func TestOnceLsReportsInvalidRecordAndListsOtherJobs(t *testing.T) {
 	c := withJobs(t, "z")
 	c.Put(once.Key("broken"), `{"every_ms":-1}`, 0)
 	c.Put(once.Key("odd-lock"), `{"every_ms":1000,"runs":[{"end":"2999-01-01T00:00:00Z","token":7,"under":"\n"}]}`, 0)
-	got := execute(c, "once", "ls", "--check")
+	got := execute(c, "jobs", "ls", "--check")
 	if got.code != app.ExitFailed {
-		t.Errorf("once ls --check with an invalid record: got exit code %d, want %d", got.code, app.ExitFailed)
+		t.Errorf("jobs ls --check with an invalid record: got exit code %d, want %d", got.code, app.ExitFailed)
 	}
 	for _, want := range []string{
 		"job broken has an invalid record (every_ms -1 is not a valid period)", "job odd-lock lost its lock", "\nz ",
 	} {
 		if !strings.Contains(got.out+got.err, want) {
-			t.Errorf("once ls --check: got %v, want %q in the output", got, want)
+			t.Errorf("jobs ls --check: got %v, want %q in the output", got, want)
 		}
 	}
 }

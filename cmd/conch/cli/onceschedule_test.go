@@ -32,7 +32,7 @@ func TestOnceComputesPeriodFromScheduleAndTimeZone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cell, file := clitest.NewCell(t), filepath.Join(t.TempDir(), "periods")
 			command := []string{"--", "sh", "-c", `echo "$CONCH_PERIOD" >> "$0"`, file}
-			for range 2 { // The job has the name of a subcommand.
+			for range 2 { // The job has the name of a subcommand of conch jobs.
 				if got := executeWith(cell, c.env, slices.Concat([]string{"once", "pause"}, c.flags, command)...); got.code != 0 {
 					t.Fatalf("once: got %v, want exit code 0", got)
 				}
@@ -80,35 +80,35 @@ func TestOnceLsCheckFailsForLateOrUnknownJob(t *testing.T) {
 	run.Cron, run.Zone = "@daily", "UTC"
 	check := func(grace time.Duration, args ...string) commandResult {
 		run.GraceMillis = grace.Milliseconds()
-		return execute(cellWithRuns(t, run), append([]string{"once"}, args...)...)
+		return execute(cellWithRuns(t, run), append([]string{"jobs"}, args...)...)
 	}
 	if got := check(13*time.Hour, "ls", "--check", "back"); got.code != 0 || !strings.Contains(got.out, "@daily (UTC)") {
-		t.Errorf("once ls --check within the grace time: got %v, want exit code 0 and %q in stdout", got, "@daily (UTC)")
+		t.Errorf("jobs ls --check within the grace time: got %v, want exit code 0 and %q in stdout", got, "@daily (UTC)")
 	}
 	got := check(time.Hour, "ls", "--check")
 	if got.code != app.ExitFailed || !strings.Contains(got.err, "job backup is late for its run of 2026-03-14 00:00:00 UTC") {
-		t.Errorf("once ls --check after the grace time: got %v, want exit code %d and %q in stderr",
+		t.Errorf("jobs ls --check after the grace time: got %v, want exit code %d and %q in stderr",
 			got, app.ExitFailed, "job backup is late for its run of 2026-03-14 00:00:00 UTC")
 	}
 	if got := check(time.Hour, "ls", "-o", "json"); got.code != 0 || !strings.Contains(got.out, `"late":true`) {
-		t.Errorf("once ls -o json after the grace time: got %v, want exit code 0 and %q in stdout", got, `"late":true`)
+		t.Errorf("jobs ls -o json after the grace time: got %v, want exit code 0 and %q in stdout", got, `"late":true`)
 	}
 	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
-		t.Errorf("once status after the grace time: got %v, want %q in stdout",
+		t.Errorf("jobs status after the grace time: got %v, want %q in stdout",
 			got, "backup: @daily (UTC)\nlate: a run was due at 00:00:00")
 	}
 	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != app.ExitFailed ||
 		!strings.Contains(got.err, `starts with "bakup"`) {
-		t.Errorf("once ls --check with a misspelled name: got %v, want exit code %d and %q in stderr",
+		t.Errorf("jobs ls --check with a misspelled name: got %v, want exit code %d and %q in stderr",
 			got, app.ExitFailed, `starts with "bakup"`)
 	}
 	foreign := clitest.NewCell(t)
 	foreign.Put(once.Key("backup"), "not a record", 0)
-	named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check")
+	named, all := execute(foreign, "jobs", "ls", "--check", "backup"), execute(foreign, "jobs", "ls", "--check")
 	if named.code != 1 || all.code != 1 {
-		t.Errorf("once ls --check with an invalid record: got %v with a name and %v without, want exit code 1 for both", named, all)
+		t.Errorf("jobs ls --check with an invalid record: got %v with a name and %v without, want exit code 1 for both", named, all)
 	}
-	if got := execute(clitest.NewCell(t), "once", "ls", "--check"); got.code != 0 {
-		t.Errorf("once ls --check without any job: got %v, want exit code 0", got)
+	if got := execute(clitest.NewCell(t), "jobs", "ls", "--check"); got.code != 0 {
+		t.Errorf("jobs ls --check without any job: got %v, want exit code 0", got)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
@@ -60,7 +61,7 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 		if hasEvery {
 			return nil
 		}
-		return app.UsageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)", unknownCommand(findJobsCommand(cmd), name), path)
+		return unknownOnceCommand(cmd, name)
 	}
 	plural := app.PluralOf(cmd)
 	if plural == nil {
@@ -74,6 +75,30 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 		return nil
 	}
 	return app.UsageErrorf("did you mean %s %s? (to run a command: %s NAME -- CMD)", meant[0], app.ShellQuote(rest), path)
+}
+
+// jobsVerbs are the subcommands of conch jobs that are not taken for the name of a job. notify is missing, because it is a common name.
+var jobsVerbs = []string{"ls", "list", "status", "pause", "resume", "rm"}
+
+// checkOnceVerb returns the usage error for a command line such as "conch once ls" or "conch once rm -- backup". A job with such a name
+// needs its schedule on the command line, so that CONCH_CRON or CONCH_EVERY cannot turn the mistake into a run. words has the indexes
+// of the positional arguments.
+func checkOnceVerb(once *cobra.Command, args []string, words []int) error {
+	if dash := slices.Index(args, "--"); dash >= 0 && dash > words[0] {
+		args = args[:dash]
+	}
+	name, schedule := args[words[0]], slices.IndexFunc(args, jobs.IsScheduleFlag)
+	namesOtherJob := len(words) > 1 && words[1] < schedule // as in "conch once rm backup --every 1h"
+	if !slices.Contains(jobsVerbs, name) || (schedule >= 0 && !namesOtherJob) {
+		return nil
+	}
+	return unknownOnceCommand(once, name)
+}
+
+// unknownOnceCommand returns the usage error for a word after conch once that is probably meant as a subcommand of conch jobs.
+func unknownOnceCommand(once *cobra.Command, word string) error {
+	return app.UsageErrorf("%v (to run a job: %s NAME --every DURATION -- CMD)",
+		unknownCommand(findJobsCommand(once), word), once.CommandPath())
 }
 
 // findJobsCommand returns the command conch jobs in the tree of cmd.

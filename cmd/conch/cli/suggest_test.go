@@ -32,7 +32,10 @@ func TestSynonymOfSubcommandGetsSuggestion(t *testing.T) {
 		"lock release backup":    "did you mean conch locks break backup? (to run a command: conch lock NAME -- CMD)",
 		"lock acquire backup":    "did you mean conch lock backup? (to run a command: conch lock NAME -- CMD)",
 		"elect watch primary":    "did you mean conch elections observe primary? (to run a command: conch elect NAME -- CMD)",
-		"once rm x --every 1h":   "conch once rm takes no schedule and no command: remove --every",
+		"once rm x --every 1h":   `unknown command "rm": did you mean conch jobs rm?` + job,
+		"once ls --check":        `unknown command "ls": did you mean conch jobs ls?` + job,
+		"once list":              `unknown command "list": did you mean conch jobs ls?` + job,
+		"once pause backup":      `unknown command "pause": did you mean conch jobs pause?` + job,
 		"once rm --every 1h x":   "put -- before the command: conch once rm --every 1h -- x",
 		"once unpause backup":    `unknown command "unpause": did you mean conch jobs resume?` + job,
 		"serve --found-withou x": "unknown flag: --found-withou",
@@ -92,7 +95,7 @@ func TestListIsAliasOfLs(t *testing.T) {
 		t.Error("found no subcommand named ls, want at least 1")
 	}
 	c := clitest.NewCell(t)
-	for _, group := range []string{"locks", "once"} {
+	for _, group := range []string{"locks", "jobs"} {
 		if ls, list := execute(c, group, "ls"), execute(c, group, "list"); ls.code != 0 || ls != list {
 			t.Errorf("conch %s: got %v for ls and %v for list, want exit code 0 and equal results", group, ls, list)
 		}
@@ -100,7 +103,7 @@ func TestListIsAliasOfLs(t *testing.T) {
 	got := execute(c, "once", "list", "--every", "1h", "--", "true")
 	if got.code != 0 {
 		t.Errorf("once with a job named list: got %v, want exit code 0", got)
-	} else if jobs := execute(c, "once", "ls").out; !slices.Contains(strings.Fields(jobs), "list") {
-		t.Errorf("once ls printed %q, want the job named list in it", jobs)
+	} else if jobs := execute(c, "jobs", "ls").out; !slices.Contains(strings.Fields(jobs), "list") {
+		t.Errorf("jobs ls printed %q, want the job named list in it", jobs)
 	}
 }

@@ -81,8 +81,8 @@ func TestInvalidCommandLineExitsWith64AndNamesTheMistake(t *testing.T) {
 		{[]string{"once", "x", "--every", "1d", "-E", "-1", "--", "true"}, "-E must be between 0 and 255, got -1"},
 		{[]string{"once", "a\tb", "--every", "1d", "--", "true"}, `NAME "a\tb"`},
 		{[]string{"once", "status", "--every", "1h"}, "missing command: put it after --"},
-		{[]string{"once", "status", "--", "df", "--every"}, `unexpected argument "--every"`},
-		{[]string{"once", "status", "a\tb"}, `NAME "a\tb"`},
+		{[]string{"jobs", "status", "--", "df", "--every"}, `unexpected argument "--every"`},
+		{[]string{"jobs", "status", "a\tb"}, `NAME "a\tb"`},
 
 		{[]string{"locks", "show", "\x00"}, `NAME "\x00"`},
 		{[]string{"locks", "ls", "a\nb"}, `PREFIX "a\nb"`},

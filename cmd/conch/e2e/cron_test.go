@@ -264,7 +264,7 @@ func TestCronFinishesEachRunOnceDespiteReplicaAndLeaderCrashes(t *testing.T) {
 	if started, finished := fileText(dir, "started"), fileText(dir, "finished"); finished != want || strings.Count(started, "\n") != 4 {
 		t.Errorf("the started runs are:\n%sthe finished runs are:\n%swant 4 started runs, and these finished:\n%s", started, finished, want)
 	}
-	status := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "ls", "--check", "tick", endpointsFlag(c))
+	status := runConch(timeoutContext(t, time.Minute), dir, nil, "jobs", "ls", "--check", "tick", endpointsFlag(c))
 	must(t, status.err())
-	t.Log(runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "tick", endpointsFlag(c)).out)
+	t.Log(runConch(timeoutContext(t, time.Minute), dir, nil, "jobs", "status", "tick", endpointsFlag(c)).out)
 }

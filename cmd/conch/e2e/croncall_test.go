@@ -135,7 +135,7 @@ func TestCronRunFlagRunsOneJobImmediately(t *testing.T) {
 			t.Errorf("%s, conch cron --run exited with code %d and printed %q, want 7 and %q; stderr: %s",
 				when, got.code, got.out, "word job\n", got.errors)
 		}
-		must(t, s.conch("once", "pause", "job").err())
+		must(t, s.conch("jobs", "pause", "job").err())
 	}
 	s.write("finish", "")
 	waitFor(t, "the background work of both runs to finish", func() bool { return fileText(s.dir, "background") == "done\ndone\n" })
@@ -221,7 +221,7 @@ func TestReleasedAndCurrentCronVersionsShareJobsWithoutDuplicateRuns(t *testing.
 			t.Errorf("job %s ran on the replicas %q, want exactly one run", job, got)
 		}
 	}
-	must(t, s.conch("once", "ls", "--check").err())
+	must(t, s.conch("jobs", "ls", "--check").err())
 }
 
 // recordRunOfLastYear gives a job a successful run for its previous due time, so that every version catches up on the last due time.

@@ -35,10 +35,10 @@ func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	expect(0, "", "once pause --every 1s -- true") // a job named pause
 	waitFor(t, "a warning about the missed job", statusShows("job pause has missed"))
 	waitFor(t, "a healthy cluster despite the jobs", func() bool { return run("status --check").code == 0 })
-	expect(1, "job nightly failed with exit code 3", "once ls --check")
+	expect(1, "job nightly failed with exit code 3", "jobs ls --check")
 
 	// The job pauses itself, so the end of its run must preserve the pause.
-	expect(0, "the current run on", "once tick --every 1s --", binary, "once", "pause", "tick", "--reason", "maintenance")
+	expect(0, "the current run on", "once tick --every 1s --", binary, "jobs", "pause", "tick", "--reason", "maintenance")
 	leader, err := c.Leader(timeoutContext(t, time.Minute))
 	must(t, err)
 	must(t, leader.Kill())
@@ -48,13 +48,13 @@ func TestJobPauseAndResumeWorkAcrossLeaderFailover(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "ran")); err == nil {
 		t.Error("the paused job ran, want it skipped")
 	}
-	expect(0, `"missed":0,"pause"`, "once ls --check tick -o json")
+	expect(0, `"missed":0,"pause"`, "jobs ls --check tick -o json")
 	expect(0, "job nightly failed with exit code 3", "status")
 
-	expect(0, "resumed tick", "once resume tick")
+	expect(0, "resumed tick", "jobs resume tick")
 	expect(0, "it ran", "once tick --every 1s -- echo it ran")
-	expect(0, "periods paused", "once status tick")
-	expect(0, "removed nightly", "once rm nightly")
+	expect(0, "periods paused", "jobs status tick")
+	expect(0, "removed nightly", "jobs rm nightly")
 	waitFor(t, "the end of the warning", func() bool { return !statusShows("nightly")() })
 	for _, event := range []string{"pause keys once/tick: maintenance", "resume keys once/tick", "remove keys once/nightly"} {
 		expect(0, event, "audit")

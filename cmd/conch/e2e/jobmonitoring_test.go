@@ -22,10 +22,10 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// awaitProblem waits until conch once ls --check reports a text for a job.
+// awaitProblem waits until conch jobs ls --check reports a text for a job.
 func (s *cronSite) awaitProblem(job, want string) {
 	s.t.Helper()
-	waitFor(s.t, "the problem "+want, func() bool { return strings.Contains(s.conch("once", "ls", "--check", job).errors, want) })
+	waitFor(s.t, "the problem "+want, func() bool { return strings.Contains(s.conch("jobs", "ls", "--check", job).errors, want) })
 }
 
 // TestRecordSaysHowRunEnded also checks that the newest release reports each of these runs.
@@ -40,12 +40,12 @@ func TestRecordSaysHowRunEnded(t *testing.T) {
 	}
 	for _, run := range runs {
 		s.conch(append(strings.Fields("once --cron=@yearly "+run.job+" "+run.flags), "--", "sh", "-c", run.command)...)
-		if got := s.conch("once", "ls", run.job).out; !strings.Contains(got, run.want) {
-			t.Errorf("conch once ls printed %q, want the result %q", got, run.want)
+		if got := s.conch("jobs", "ls", run.job).out; !strings.Contains(got, run.want) {
+			t.Errorf("conch jobs ls printed %q, want the result %q", got, run.want)
 		}
 	}
 	t.Run("newest release", func(t *testing.T) {
-		out, _ := exec.Command(released.Newest().NeedProgram(t), endpointsFlag(s.cluster), "once", "ls", "--check").CombinedOutput()
+		out, _ := exec.Command(released.Newest().NeedProgram(t), endpointsFlag(s.cluster), "jobs", "ls", "--check").CombinedOutput()
 		if strings.Count(string(out), "conch: job ") != len(runs) {
 			t.Errorf("the released check printed %s, want a problem for each job", out)
 		}
@@ -61,7 +61,7 @@ func TestOnceStatusExplainsRunOfLostMachine(t *testing.T) {
 	r := startCron(t, s.dir, "a", endpointsFlag(s.cluster))
 	waitFor(t, "the run", func() bool { return fileText(s.dir, "runs") != "" })
 	r.killAll()
-	waitFor(t, "the cause", func() bool { return strings.Contains(s.conch("once", "status", "job").out, "lost (lock expired)") })
+	waitFor(t, "the cause", func() bool { return strings.Contains(s.conch("jobs", "status", "job").out, "lost (lock expired)") })
 }
 
 func TestCheckWithinJobIgnoresOnlyItsOwnFailure(t *testing.T) {
@@ -71,7 +71,7 @@ func TestCheckWithinJobIgnoresOnlyItsOwnFailure(t *testing.T) {
 		wrapper string
 		code    int
 	}{{"env CONCH_TOKEN=1", 1}, {"", 0}, {"false", 1}, {binary + " lock nested --", 0}} {
-		got := s.conch(strings.Fields("once run heartbeat -- " + step.wrapper + " " + binary + " once ls --check")...)
+		got := s.conch(strings.Fields("once run heartbeat -- " + step.wrapper + " " + binary + " jobs ls --check")...)
 		if got.code != step.code {
 			t.Errorf("the check under %q exited with code %d, want %d: %s", step.wrapper, got.code, step.code, got.errors)
 		}
@@ -127,7 +127,7 @@ func TestCronRepeatsJobWhoseFenceDatabaseIsDown(t *testing.T) {
 	s.write("crontab", "# conch: job --grace 2h\n"+due+"true\n")
 	must(t, r.cmd.Process.Signal(syscall.SIGHUP))
 	r.awaitLog(t, "job: succeeded")
-	waitFor(t, "the check to pass", func() bool { return s.conch("once", "ls", "--check").code == 0 })
+	waitFor(t, "the check to pass", func() bool { return s.conch("jobs", "ls", "--check").code == 0 })
 }
 
 func TestPrometheusAlertStaysOnForJobThatAlwaysFails(t *testing.T) {

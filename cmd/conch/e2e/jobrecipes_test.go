@@ -171,7 +171,7 @@ func (r *recipe) runWithConchCron(text string) {
 		_ = replica.Wait() // A replica that is still starting dies from the signal.
 	}
 	r.wantCalls(programs, text)
-	r.waitForAll(r.startShell("conch once ls --check >/dev/null"))
+	r.waitForAll(r.startShell("conch jobs ls --check >/dev/null"))
 }
 
 // runAsSystemCron runs the crontab's line on two machines.

@@ -49,11 +49,11 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		return string(text) == written+"leftover\n"
 	})
 	var status struct{ Runs []once.Run }
-	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "-o", "json")
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "jobs", "status", "dump", endpointsFlag(c), "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	want := written[:2048] + "\n[bytes omitted: 295915]\n" + written[len(written)-2048:]
 	if len(status.Runs) != 1 || status.Runs[0].Stderr != want {
-		t.Errorf("conch once status printed %s, want one run with only the first and last 2048 bytes of standard error", got.out)
+		t.Errorf("conch jobs status printed %s, want one run with only the first and last 2048 bytes of standard error", got.out)
 	}
 }
 
@@ -69,7 +69,7 @@ func checkStderrOfLostRun(t *testing.T, c *cluster.Cluster) {
 		t.Fatalf("conch once with a broken lock exited with code %d, want 70: %s", got.code, got.errors)
 	}
 	var status struct{ Runs []once.Run }
-	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "lost", endpointsFlag(c), "-o", "json")
+	got = runConch(timeoutContext(t, time.Minute), dir, nil, "jobs", "status", "lost", endpointsFlag(c), "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 {
 		t.Fatalf("the job has %d runs, want 1: %s", len(status.Runs), got.out)

@@ -77,10 +77,10 @@ func callOnce(t *testing.T, flags []string, script string, workload onceWorkload
 	}
 	waitFor(t, fmt.Sprintf("%d calls", workload.calls), func() bool { return calls.Load() >= int64(workload.calls) })
 	var status commandResult
-	waitFor(t, "conch once status to show a successful run", func() bool {
-		status = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "job", endpointsFlag(c))
+	waitFor(t, "conch jobs status to show a successful run", func() bool {
+		status = runConch(timeoutContext(t, time.Minute), dir, nil, "jobs", "status", "job", endpointsFlag(c))
 		if status.code != 0 {
-			t.Fatalf("conch once status exited with code %d, want 0: %s", status.code, status.errors)
+			t.Fatalf("conch jobs status exited with code %d, want 0: %s", status.code, status.errors)
 		}
 		return strings.Contains(status.out, "succeeded")
 	})

@@ -130,14 +130,14 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 		f.t.Errorf("the run counts of four concurrent calls are %v, want one run in total", runs)
 	}
 	for _, program := range []string{binary, f.old} {
-		listed := f.runProgram(program, "once", "ls", "-o", "json")
+		listed := f.runProgram(program, "jobs", "ls", "-o", "json")
 		var got struct{ Jobs []map[string]any }
 		must(f.t, json.Unmarshal([]byte(listed), &got))
 		if len(got.Jobs) != 1 {
-			f.t.Fatalf("%s once ls printed %s, want one job", program, listed)
+			f.t.Fatalf("%s jobs ls printed %s, want one job", program, listed)
 		}
 		if got.Jobs[0]["failed"] != 0.0 || got.Jobs[0]["missed"] != 0.0 {
-			f.t.Errorf("%s once ls printed %s, want 0 for both \"failed\" and \"missed\"", program, listed)
+			f.t.Errorf("%s jobs ls printed %s, want 0 for both \"failed\" and \"missed\"", program, listed)
 		}
 	}
 }
@@ -168,16 +168,16 @@ func (f *mixedVersionCallers) checkOldManualRun() {
 // checkOldPause has the released version pause and resume a job.
 func (f *mixedVersionCallers) checkOldPause() {
 	f.expectOneRun("paused", "the first night", binary)
-	f.runProgram(f.old, "once", "pause", "paused")
-	f.runProgram(f.old, "once", "resume", "paused")
+	f.runProgram(f.old, "jobs", "pause", "paused")
+	f.runProgram(f.old, "jobs", "resume", "paused")
 	if f.callJob(binary, "paused") != 0 {
 		f.t.Error("the job ran again in the same period after a pause and a resume, want it skipped")
 	}
 	f.moveBack("paused", 24*time.Hour)
-	f.runProgram(f.old, "once", "pause", "paused")
+	f.runProgram(f.old, "jobs", "pause", "paused")
 	if f.callJob(binary, "paused") != 0 {
 		f.t.Error("the paused job ran, want it skipped")
 	}
-	f.runProgram(f.old, "once", "resume", "paused")
+	f.runProgram(f.old, "jobs", "resume", "paused")
 	f.expectOneRun("paused", "the night of the pause", binary, f.old, binary)
 }

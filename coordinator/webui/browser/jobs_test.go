@@ -126,7 +126,7 @@ func TestJobListSortsFiltersAndSearchesAcrossPages(t *testing.T) {
 		t.Fatal("conch once succeeded, want the failure of its command")
 	}
 	w.runSteps(
-		func() error { return w.runConch("once", "pause", "job/300") },
+		func() error { return w.runConch("jobs", "pause", "job/300") },
 		visitView(tab, "#/jobs"), waitForText(tab, "Paused 1"),
 		click(tab, "footer span", "Conch"), // Going back has focused a row, and the rows then keep their order.
 		waitForRows(tab, "odd,zip,invoices,job/300,job/000,.*"),

@@ -232,8 +232,8 @@ func testPasswordStaysSecret(t *testing.T, b bank) {
 	misplaced := b.with("CONCH_FENCE=" + b.securedURL())
 	wantSecret("the usage error", misplaced.expect(t, "conch lock deposits -- true", 64, "put the database's URL into CONCH_FENCE_URL"))
 	wantSecret("the usage error", b.expect(t, "conch lock deposits --fence="+b.securedURL()+" -- true", 64, "CONCH_FENCE_URL"))
-	wantSecret("the job's record", b.expect(t, "conch once status secret0 -o json", 0, "password authentication failed"))
-	wantSecret("the list of jobs", b.expect(t, "conch once ls -o json", 0, "secret3"))
+	wantSecret("the job's record", b.expect(t, "conch jobs status secret0 -o json", 0, "password authentication failed"))
+	wantSecret("the list of jobs", b.expect(t, "conch jobs ls -o json", 0, "secret3"))
 
 	// The shell prints the arguments of itself, of the guard and of conch.
 	const listAncestors = `sh -c 'ps -ww -o args -p $$,$PPID,$(ps -o ppid= -p $PPID | tr -d " "); conch locks show deposits -o json'`
@@ -269,8 +269,8 @@ func testCrontab(t *testing.T, b bank) {
 		<-scheduler.exited
 		b.wantBalance(t, 102)
 	})
-	if out := b.expect(t, "conch once status deposits -o json", 0, "deposits"); strings.Contains(out, "SECRET") {
-		t.Errorf("the output of conch once status contains the password, want it hidden:\n%s", out)
+	if out := b.expect(t, "conch jobs status deposits -o json", 0, "deposits"); strings.Contains(out, "SECRET") {
+		t.Errorf("the output of conch jobs status contains the password, want it hidden:\n%s", out)
 	}
 }
 

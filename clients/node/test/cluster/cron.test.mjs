@@ -91,7 +91,7 @@ test("a run that has lost its lock throws, or is repeated with attempts", async 
 test("a pause during a run is kept, and ends the retries", async (t) => {
   captureWarnings(t);
   const pauseAndFail = (lock) => {
-    cli("once", "pause", lock.name);
+    cli("jobs", "pause", lock.name);
     throw new Error("before the pause");
   };
   await assert.rejects(conch.once("node/cron-paused", { cron, retry: true }, pauseAndFail), /before the pause/);

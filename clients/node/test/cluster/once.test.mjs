@@ -31,16 +31,16 @@ test("unknown fields of the record are kept", async () => {
 
 test("a pause ends the retries", async (t) => {
   captureWarnings(t);
-  const pause = (lock) => (cli("once", "pause", lock.name), Promise.reject(new Error("before the pause")));
+  const pause = (lock) => (cli("jobs", "pause", lock.name), Promise.reject(new Error("before the pause")));
   await assert.rejects(conch.once("node/paused", { everyMs, retry: true }, pause), /before the pause/);
   await conch.lock("node/paused", async () => assert((await conch.once("node/paused", { everyMs, retry: true }, () => {})).paused));
-  cli("once", "resume", "node/paused");
+  cli("jobs", "resume", "node/paused");
   const resumed = await conch.once("node/paused", { everyMs, retry: true }, () => assert.fail("the dropped retry has run"));
   assert.deepEqual([resumed.ran, resumed.paused], [false, false]);
 });
 
 test("a job that is removed while it runs stays removed", async () => {
-  await conch.once("node/removed", { everyMs }, (lock) => cli("once", "rm", lock.name));
+  await conch.once("node/removed", { everyMs }, (lock) => cli("jobs", "rm", lock.name));
   assert.equal(await conch.get("once/node/removed"), undefined);
 });
 

@@ -21,12 +21,7 @@ import (
 func Command() *cobra.Command {
 	return app.CommandGroup("jobs", "List, inspect, run, pause and remove scheduled jobs",
 		"  conch jobs ls\n  conch jobs status backup\n  conch jobs pause backup --for 2h",
-		append(sharedWithOnce(), jobsNotify(), jobsRun())...)
-}
-
-// sharedWithOnce returns the subcommands of conch jobs that conch once also has, as hidden aliases.
-func sharedWithOnce() []*cobra.Command {
-	return []*cobra.Command{jobsLs(), jobsStatus(), jobsPause(), jobsResume(), jobsRm()}
+		jobsLs(), jobsStatus(), jobsPause(), jobsResume(), jobsRm(), jobsNotify(), jobsRun())
 }
 
 func jobsStatus() *cobra.Command {

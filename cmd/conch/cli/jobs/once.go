@@ -33,10 +33,6 @@ type onceOptions struct {
 func OnceCommand() *cobra.Command {
 	c := (&onceOptions{}).command()
 	c.AddCommand(onceRun())
-	for _, alias := range sharedWithOnce() {
-		alias.Hidden = true
-		c.AddCommand(alias)
-	}
 	return c
 }
 
@@ -175,8 +171,8 @@ func flagName(arg string) string {
 // IsScheduleFlag reports whether an argument is --cron or --every.
 func IsScheduleFlag(arg string) bool { return flagName(arg) == "--cron" || flagName(arg) == "--every" }
 
-// ResolveOnceJobName makes the word after "once" a job name if a schedule is given, even if the word is also a subcommand. It
-// rejects a subcommand that has both a job name and a schedule, as when "run" is inserted into a crontab line.
+// ResolveOnceJobName makes "run" after "once" a job name if a schedule is given. It rejects conch once run with both a job name and
+// a schedule, as when "run" is inserted into a crontab line.
 func ResolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, error) {
 	dash := slices.Index(args, "--")
 	if dash >= 0 {
@@ -192,15 +188,9 @@ func ResolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, err
 	}
 	job, flag := cmd.Parent(), flagName(args[index])
 	if words := app.PositionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, IsScheduleFlag)) {
-		switch {
-		case cmd.Name() == "run":
-			return cmd, app.UsageErrorf(
-				"%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
-				cmd.CommandPath(), flag)
-		case dash < 0:
-			return cmd, app.UsageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
-		}
-		return cmd, app.UsageErrorf("%s takes no schedule and no command: remove %s and everything from --", cmd.CommandPath(), flag)
+		return cmd, app.UsageErrorf(
+			"%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
+			cmd.CommandPath(), flag)
 	}
 	job.RemoveCommand(job.Commands()...)
 	return root, nil

@@ -113,7 +113,7 @@ class OnceTest extends ClusterFixture {
     assertThrows(EOFException.class, () -> conch.once(name, YEARLY, (lease, run) -> {
       throw new EOFException();
     }));
-    node.succeed("once pause " + name + " --reason test");
+    node.succeed("jobs pause " + name + " --reason test");
     assertTrue(conch.once(name, YEARLY, JobOptions.builder().retry().build(), NEVER_RUNS).paused());
   }
 
