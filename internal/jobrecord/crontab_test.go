@@ -12,7 +12,7 @@ func crontabListing(hash, base, position string, holderToken uint64) *Listing {
 	whole := ListedLine{Hash: hash, SinceMillis: friday.Add(-2 * time.Hour).UnixMilli()}
 	line := whole
 	line.Position = position
-	return &Listing{Host: hash, Crontab: &whole, HolderToken: holderToken, NotesNeed: true, Jobs: map[string]ListedLine{base: line}}
+	return &Listing{Host: hash, Crontab: &whole, HolderToken: holderToken, Jobs: map[string]ListedLine{base: line}}
 }
 
 func TestStandbyCountsOnlyForJobsOfItsCrontab(t *testing.T) {

@@ -20,7 +20,8 @@ type declaration struct {
 	Missed  int       `json:"missed,omitempty"`
 
 	isCorrected bool // Since differs from the stored value, which was in the future
-	unknown     unknownFields
+
+	Unknown unknownFields `json:",embed"`
 }
 
 // sanitizeDeclaration returns a stored declaration without the values that no client writes, or nil if its start is such a value.
@@ -78,7 +79,7 @@ func Declare(r *Record, s Schedule, since time.Time) bool {
 		last.GraceMillis = d.GraceMillis
 		return isChanged
 	case old != nil && old.Cron == d.Cron && old.Zone == d.Zone:
-		d.Since, d.Overdue, d.Missed, d.unknown = old.Since, old.Overdue, old.Missed, old.unknown
+		d.Since, d.Overdue, d.Missed, d.Unknown = old.Since, old.Overdue, old.Missed, old.Unknown
 		r.declared = &d
 		return d.GraceMillis != old.GraceMillis || old.isCorrected
 	case old != nil:
@@ -197,7 +198,7 @@ func (r *Record) declaredPeriodsWithoutRun(begin time.Time) (n int, ok bool) {
 // restartDeclaration makes the declared schedule, if there is one, count from now on.
 func (r *Record) restartDeclaration(now time.Time) {
 	if d := r.activeDeclaration(); d != nil {
-		r.declared = &declaration{Cron: d.Cron, Zone: d.Zone, GraceMillis: d.GraceMillis, Since: now.UTC(), unknown: d.unknown}
+		r.declared = &declaration{Cron: d.Cron, Zone: d.Zone, GraceMillis: d.GraceMillis, Since: now.UTC(), Unknown: d.Unknown}
 	}
 }
 

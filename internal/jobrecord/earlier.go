@@ -70,7 +70,7 @@ func EarlierRuns(run *Run) []Run {
 // storeEarlierRuns returns the JSON form of the runs that r keeps.
 func (r *Run) storeEarlierRuns() (stored []storedRun) {
 	for _, run := range r.keptRuns() {
-		stored = append(stored, storedRun{Run: run})
+		stored = append(stored, storedRun{Run: run, Unknown: run.unknown})
 	}
 	return stored
 }
@@ -83,6 +83,7 @@ func (s *storedRun) loadEarlierRuns() {
 	runs := make([]Run, len(s.Earlier))
 	for i := range runs {
 		runs[i] = s.Earlier[i].Run
+		runs[i].unknown = s.Earlier[i].Unknown
 	}
 	s.earlier = &runs
 }

@@ -63,7 +63,7 @@ type Listing struct {
 	Jobs    map[string]ListedLine `json:"jobs"` // by the base of each job's name; see SplitName
 	// Removed says when an edit took each job from the replica, for at least MaxRestartTime. Its keys are like those of Jobs.
 	Removed map[string]time.Time `json:"removed,omitempty"`
-	// NotesNeed says that the replica keeps the note of NoteNeed true. A replica of version 1.7.0 does not.
+	// NotesNeed is always set, and is not read. Without it, version 1.8.0 would not warn about a lost standby.
 	NotesNeed bool `json:"notes_need,omitempty"`
 	// Crontab describes the whole version of a named crontab, or is nil. Each of the Jobs then has the same hash and time.
 	Crontab *ListedLine `json:"crontab,omitempty"`
@@ -107,7 +107,7 @@ type Replica struct {
 // Coverage is what the listings say about a job. The zero value causes no warning, and also stands for listings that cannot be read.
 type Coverage struct {
 	IsEmpty   bool // no replica is listed, and none has left within MaxRestartTime
-	IsAlone   bool // one replica is listed, which keeps the note of NoteNeed true, and none has left within MaxRestartTime
+	IsAlone   bool // one replica is listed, and none has left within MaxRestartTime
 	Disagrees bool // two replicas have had different lines for longer than maxDeployTime
 	// Position is the job's file and line if its crontab is named, and otherwise empty. It has only printable characters.
 	Position string
@@ -116,7 +116,7 @@ type Coverage struct {
 // FindReplicas returns the live replicas of a job in the order of their hosts. listings are all those under the job's ListingPrefix.
 func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Replica, c Coverage) {
 	_, base := SplitName(job)
-	var hasLeft, notesNeed bool
+	var hasLeft bool
 	var settledHash string
 	holder := findHolder(listings)
 	for _, l := range listings {
@@ -125,7 +125,6 @@ func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Re
 			continue
 		}
 		line := l.Jobs[base]
-		notesNeed = l.NotesNeed
 		since := time.UnixMilli(min(max(line.SinceMillis, 0), latestTime.UnixMilli())).UTC()
 		hash := clonePrefix(line.Hash, maxLineHashBytes)
 		role := l.role(holder)
@@ -135,7 +134,7 @@ func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Re
 			c.Disagrees = c.Disagrees || line.Hash != settledHash
 		}
 	}
-	c.IsEmpty, c.IsAlone = len(replicas) == 0 && !hasLeft, len(replicas) == 1 && notesNeed && !hasLeft
+	c.IsEmpty, c.IsAlone = len(replicas) == 0 && !hasLeft, len(replicas) == 1 && !hasLeft
 	c.Position = findPosition(listings, holder, base)
 	slices.SortFunc(replicas, func(a, b Replica) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.PID, b.PID)) })
 	return replicas, c

@@ -80,7 +80,7 @@ func (s *Summary) LacksStandby(now time.Time) bool {
 	return s.Coverage.IsAlone && s.notes.NeedsStandby && WasListed(&s.Record) && !s.Paused(now)
 }
 
-// denialPrefix starts the cause of a rejection that names a denied job. Version 1.7.0 shows that cause as an unsupported setting.
+// denialPrefix starts the cause of a rejection that names a denied job.
 const denialPrefix = "access is denied for "
 
 // DenialCause returns the cause for [SetUnsupported] that tells of other jobs, which the replica may not run. jobs names them.

@@ -7,7 +7,7 @@ import (
 
 // listingOf returns the listing of a replica for db/backup that has started the given time after friday.
 func listingOf(started time.Duration) *Listing {
-	return &Listing{Started: friday.Add(started), Jobs: map[string]ListedLine{"backup": {}}, NotesNeed: true}
+	return &Listing{Started: friday.Add(started), Jobs: map[string]ListedLine{"backup": {}}}
 }
 
 func stoppedListing(ago time.Duration) *Listing {
@@ -42,18 +42,15 @@ func TestReplicaConcludesNeedFromListings(t *testing.T) {
 }
 
 func TestJobWarnsWhileItHasOneOfTwoReplicas(t *testing.T) {
-	released := listingOf(0)
-	released.NotesNeed = false
 	for name, c := range map[string]struct {
 		need     Need
 		listings []*Listing
 		want     State
 	}{
-		"one of two":                     {NeedsTwo, []*Listing{listingOf(0)}, StateWarning},
-		"two of two":                     {NeedsTwo, []*Listing{listingOf(0), released}, StateOK},
-		"one of one":                     {NeedsOne, []*Listing{listingOf(0)}, StateOK},
-		"the other was stopped":          {NeedsTwo, []*Listing{listingOf(0), stoppedListing(0)}, StateOK},
-		"the survivor has version 1.7.0": {NeedsTwo, []*Listing{released}, StateOK},
+		"one of two":            {NeedsTwo, []*Listing{listingOf(0)}, StateWarning},
+		"two of two":            {NeedsTwo, []*Listing{listingOf(0), listingOf(0)}, StateOK},
+		"one of one":            {NeedsOne, []*Listing{listingOf(0)}, StateOK},
+		"the other was stopped": {NeedsTwo, []*Listing{listingOf(0), stoppedListing(0)}, StateOK},
 	} {
 		r := playDailyRuns(t, "s")
 		NoteListed(&r, friday)

@@ -15,9 +15,7 @@ type Pause struct {
 	Missed int
 
 	skippedEarlier int // the due times since the last run that earlier pauses have skipped
-	// legacyUntil replaces Until as the period of the [pauseEntry], if it is set.
-	legacyUntil time.Time
-	unknown     unknownFields
+	unknown        unknownFields
 }
 
 // endOfTime is the Until of an indefinite pause.
@@ -62,7 +60,7 @@ func EndPause(r *Record, now time.Time, running bool) {
 		return
 	}
 	p := *r.Pause
-	p.Until, p.legacyUntil = now.UTC(), last.End
+	p.Until = now.UTC()
 	r.Pause = &p
 }
 
@@ -96,6 +94,7 @@ type storedRun struct {
 	First        *storedFailure `json:"first,omitempty"`
 	ScheduledEnd time.Time      `json:"scheduled_end,omitzero"`
 	Earlier      []storedRun    `json:"earlier,omitempty"`
+	Unknown      unknownFields  `json:",embed"`
 }
 
 // isPause reports whether the element is a pause entry, whose period is empty.
@@ -103,10 +102,7 @@ func (s *storedRun) isPause() bool { return !s.End.IsZero() && s.Begin.Equal(s.E
 
 // pauseEntry encodes a pause in its stored form, as a last run with an empty period. The previous release reads and writes the same form.
 func pauseEntry(p *Pause, last *Run) storedRun {
-	end, exit := p.legacyUntil, 0
-	if end.IsZero() {
-		end = p.Until
-	}
+	end, exit := p.Until, 0
 	if last != nil && !end.After(last.Begin) { // The entries are in the order of their periods.
 		end = last.Begin.Add(time.Millisecond)
 	}
@@ -120,9 +116,9 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 			Started: p.From,
 			Ended:   &p.Until,
 			Exit:    &exit,
-			unknown: p.unknown,
 		},
-		Reason: p.Reason,
+		Reason:  p.Reason,
+		Unknown: p.unknown,
 	}
 }
 
@@ -131,9 +127,9 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 func (r *Record) setRuns(stored []storedRun) {
 	for _, s := range stored {
 		if s.isPause() {
-			r.Pause = &Pause{From: s.Started, Until: s.End, User: s.User, Reason: s.Reason, Missed: s.Missed, legacyUntil: s.End}
-			r.Pause.skippedEarlier, r.Pause.unknown = max(0, s.Paused), s.unknown
-			if s.Ended != nil && s.Ended.After(s.End) {
+			r.Pause = &Pause{From: s.Started, Until: s.End, User: s.User, Reason: s.Reason, Missed: s.Missed}
+			r.Pause.skippedEarlier, r.Pause.unknown = max(0, s.Paused), s.Unknown
+			if s.Ended != nil && s.Ended.After(s.End) { // Versions up to 1.8.0 store the end of a resumed pause only in Ended.
 				r.Pause.Until = *s.Ended
 			}
 			continue
@@ -142,7 +138,7 @@ func (r *Record) setRuns(stored []storedRun) {
 			afterPause := min(s.Missed, int(max(0, s.Begin.Sub(p.Until)/r.every())))
 			s.Missed, s.Paused, r.Pause = p.Missed+afterPause, s.Missed-afterPause, nil
 		}
-		s.replaced, s.first, s.scheduledEnd = (*Failure)(s.Replaced), (*Failure)(s.First), s.ScheduledEnd
+		s.replaced, s.first, s.scheduledEnd, s.unknown = s.Replaced.load(), s.First.load(), s.ScheduledEnd, s.Unknown
 		s.loadEarlierRuns()
 		r.Runs = append(r.Runs, s.Run)
 	}

@@ -25,9 +25,23 @@ func callOldVersion(t *rapid.T, value []byte, s Schedule, now time.Time) []byte 
 	return value
 }
 
-// TestPausedJobIsSkippedByCurrentAndOlderClientVersions mixes pauses with calls of this version and of version 1.0. No call runs during a
-// pause, no period runs twice, and a period counts as missed only if it had neither a run nor a pause.
-func TestPausedJobIsSkippedByCurrentAndOlderClientVersions(t *testing.T) {
+func TestResumedPauseOfVersion180KeepsItsEnd(t *testing.T) {
+	r, err := Parse([]byte(`{"every_ms":3600000,"at_ms":0,"runs":[{"begin":"2026-01-01T00:00:00Z","end":"2026-01-01T01:00:00Z"},
+		{"begin":"2026-01-01T01:00:00Z","end":"2026-01-01T01:00:00Z","started":"2026-01-01T00:30:00Z","ended":"2026-01-01T05:30:00Z"}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := time.Date(2026, time.January, 1, 5, 30, 0, 0, time.UTC)
+	for _, r := range []Record{r, reparse(t, r)} {
+		if !r.Pause.Until.Equal(want) {
+			t.Errorf("the pause ends at %v, want %v", r.Pause.Until, want)
+		}
+	}
+}
+
+// TestPausedJobIsSkippedAndMissesNoPeriod mixes pauses with calls, some of which leave the record as version 1.0 did. No call runs during
+// a pause, no period runs twice, and a period counts as missed only if it had neither a run nor a pause.
+func TestPausedJobIsSkippedAndMissesNoPeriod(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{Every: rapid.SampledFrom([]time.Duration{time.Minute, 24 * time.Hour}).Draw(t, "every"), At: 150 * time.Minute}
 		now := time.Date(2026, 3, 14, 2, 30, 1, 0, time.UTC)

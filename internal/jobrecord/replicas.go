@@ -23,7 +23,7 @@ type rejection struct {
 	Host  string    `json:"host"`
 	Until time.Time `json:"until"`
 
-	unknown unknownFields
+	Unknown unknownFields `json:",embed"`
 }
 
 // NoteRejectedCrontab records or confirms that a host rejects its edited crontab. It reports whether the record has changed.
@@ -34,7 +34,7 @@ func NoteRejectedCrontab(r *Record, host string, now time.Time) bool {
 	}
 	r.notes.Rejected = &rejection{Host: TruncateText(host), Until: now.Add(rejectionTTL).UTC()}
 	if old != nil && old.Host == r.notes.Rejected.Host {
-		r.notes.Rejected.unknown = old.unknown
+		r.notes.Rejected.Unknown = old.Unknown
 	}
 	return true
 }
@@ -52,7 +52,7 @@ func SetUnsupported(r *Record, host, cause string, now time.Time, interval time.
 	case isOwn && old.Cause == note.Cause && old.Until.Sub(now) > ttl*2/3:
 		return false
 	case isOwn:
-		note.unknown = old.unknown
+		note.Unknown = old.Unknown
 	case old != nil && old.Until.Sub(now) > ttl/3: // Whoever wrote that note still confirms it.
 		return false
 	}
@@ -74,7 +74,7 @@ type withdrawal struct {
 	cronID
 	At time.Time `json:"at"`
 
-	unknown unknownFields
+	Unknown unknownFields `json:",embed"`
 }
 
 // monitoredCron returns the schedule that decides when the job is late. It is zero unless that is a cron schedule.

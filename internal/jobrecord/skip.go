@@ -13,7 +13,7 @@ type skip struct {
 	// by then.
 	Until time.Time `json:"until"`
 
-	unknown unknownFields
+	Unknown unknownFields `json:",embed"`
 }
 
 // cronID identifies a cron schedule.

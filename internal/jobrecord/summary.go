@@ -60,11 +60,11 @@ type Summary struct {
 
 // Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
 func Summarize(r Record) (s Summary, ok bool) {
-	s.Record, s.declared, s.Runs, s.unknown = r, nil, nil, ""
+	s.Record, s.declared, s.Runs, s.unknown = r, nil, nil, nil
 	if last := r.Last(); last != nil {
 		s.Runs = []Run{shortenRun(*last)}
 	}
-	s.declaration, s.outcomes = changedCopy(r.activeDeclaration(), func(d *declaration) { d.unknown = "" }), r.recordedOutcomes()
+	s.declaration, s.outcomes = changedCopy(r.activeDeclaration(), func(d *declaration) { d.Unknown = nil }), r.recordedOutcomes()
 	var grace time.Duration
 	switch declared, since, isDeclared := DeclaredSchedule(&r); {
 	case isDeclared:
@@ -88,7 +88,7 @@ func Summarize(r Record) (s Summary, ok bool) {
 	if r.Pause != nil {
 		pause := *r.Pause
 		pause.User, pause.Reason = clonePrefix(pause.User, maxTextBytes), clonePrefix(pause.Reason, maxTextBytes)
-		pause.unknown = ""
+		pause.unknown = nil
 		s.Pause, s.MissedPeriods = &pause, pause.Missed
 	}
 	for i, run := range r.Runs {
@@ -150,7 +150,7 @@ func shortenRun(run Run) Run {
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr, run.Keeps = clonePrefix(run.Zone, maxZoneBytes), "", ""
 	run.Cause, run.Trigger = clonePrefix(run.Cause, maxCauseBytes), clonePrefix(run.Trigger, maxCauseBytes)
-	run.replaced, run.first, run.earlier, run.unknown = nil, nil, nil, ""
+	run.replaced, run.first, run.earlier, run.unknown = nil, nil, nil, nil
 	run.StoppedBy, run.StopReason = "", ""
 	return run
 }

@@ -12,7 +12,7 @@ import (
 const recordOfLaterVersion = `{"version":2,"every_ms":3600000,"at_ms":0,"x_record":{"id":18446744073709551615},
 "runs":[
 	{"begin":"2026-01-01T00:00:00Z","end":"2026-01-01T01:00:00Z","attempt":3,"token":7,"HOST":"a","started":"2026-01-01T00:00:01Z",
-		"x_run":[1],"replaced":{"host":"b","x_replaced":2},"first":{"host":"c","x_first":3}},
+		"x_run":[1],"replaced":{"host":"b","x_replaced":2},"first":{"host":"c","x_first":3},"earlier":[{"host":"d","x_earlier":9}]},
 	{"begin":"2026-01-02T00:00:00Z","end":"2026-01-02T00:00:00Z","started":"2026-01-01T00:00:02Z","x_pause":4}],
 "declared":{"cron":"0 0 * * *","tz":"UTC","since":"2026-01-01T00:10:00Z","x_declared":5},
 "skipped":{"cron":"1 0 * * *","tz":"UTC","due":"2026-01-01T00:01:00Z","until":"2026-01-03T00:00:00Z","x_skipped":6},
@@ -40,7 +40,7 @@ func TestChangedRecordKeepsUnknownFields(t *testing.T) {
 	}
 	for _, want := range []string{
 		`"x_record":{"id":18446744073709551615}}`, `"x_run":[1]}`, `"x_replaced":2}`, `"x_first":3}`, `"x_pause":4}`, `"x_declared":5}`,
-		`"x_skipped":6}`, `"x_rejected":7}`, `"x_withdrawn":8}`, `"exit":1`, `"host":"a","user"`,
+		`"x_skipped":6}`, `"x_rejected":7}`, `"x_withdrawn":8}`, `"x_earlier":9}`, `"exit":1`, `"host":"a","user"`,
 	} {
 		if n := strings.Count(string(value), want); n != 1 {
 			t.Errorf("the record has %s %d times, want once: %s", want, n, value)
