@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
-	"regexp"
 	"strings"
 	"sync"
 )
@@ -37,17 +36,6 @@ type asset struct {
 	plain, gzipped    []byte
 }
 
-// scriptFiller matches the comments of a script or style sheet, which are a quarter of the download, and its indentation. No line within a
-// template literal may start like a comment, and no literal may contain " // ".
-var scriptFiller = regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)|^ +| // .*|/\*\* @type .*?\*/ `)
-
-// blankComments removes what scriptFiller matches. Line numbers do not change.
-func blankComments(script []byte) []byte {
-	return scriptFiller.ReplaceAllFunc(script, func(comment []byte) []byte {
-		return bytes.Repeat([]byte("\n"), bytes.Count(comment, []byte("\n")))
-	})
-}
-
 // readAssets reads and compresses the files once.
 var readAssets = sync.OnceValue(func() map[string]asset {
 	all := map[string]asset{}
@@ -59,9 +47,6 @@ var readAssets = sync.OnceValue(func() map[string]asset {
 		b, err := embedded.ReadFile(name)
 		if err != nil {
 			panic(err) // the file is embedded in the binary
-		}
-		if ext := path.Ext(name); ext == ".js" || ext == ".css" {
-			b = blankComments(b)
 		}
 		var small bytes.Buffer
 		zip, _ := gzip.NewWriterLevel(&small, gzip.BestCompression) // the level is a constant

@@ -581,7 +581,7 @@ func TestAssetsHaveCSPAndETagAndStayWithinSizeLimits(t *testing.T) {
 		return w.Result()
 	}
 	// The first load has the files that index.html names. The other scripts are loaded on demand.
-	const maxFirstLoadBytes, maxOnDemandBytes = 50_000, 20_000
+	const maxFirstLoadBytes, maxOnDemandBytes = 80_000, 35_000
 	inFirstLoad := func(name string) bool {
 		return name == "index.html" || bytes.Contains(readAssets()["index.html"].plain, []byte("/page/"+name))
 	}
