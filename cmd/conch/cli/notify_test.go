@@ -86,7 +86,7 @@ func TestNotifySendsEachChangeOnceAlthoughItsArgumentChanges(t *testing.T) {
 }
 
 // The stored texts must not change, because clusters have them.
-func TestNotifyKeepsFormatOfItsKeysAndFollowsVersion150(t *testing.T) {
+func TestNotifyKeepsFormatOfItsKeysAndReadsStateWithoutDetails(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0), nightlyRun(0, 3))
 	c.StopWallClock()
 	const state, details = "notified/notify/backup", "notified/notify;0;details/backup"
@@ -103,17 +103,17 @@ func TestNotifyKeepsFormatOfItsKeysAndFollowsVersion150(t *testing.T) {
 		}
 	}
 	c.Put(state, "failed", 0)
-	expectMessages(t, "after version 1.5 has sent the alert", notifyIn(t, c, 1, "chat"), "")
+	expectMessages(t, "with only the state, as version 1.5 stored it", notifyIn(t, c, 1, "chat"), "")
 	expectKeys(state + "=failed\n" +
 		details + `={"sent_ms":1773489600000,"period_ms":1773446400000,"cause":"exit code 3","success_ms":1773360300000}` + "\n")
 
 	c.Put(details, `{"sent_ms":1,"cause":"exit code 9"}`, 0)
 	c.Put(state, "failed", 0)
-	expectMessages(t, "after version 1.5 has sent a later alert", notifyIn(t, c, 2, "chat"), "")
+	expectMessages(t, "with a state that is newer than its details", notifyIn(t, c, 2, "chat"), "")
 
 	c.Delete(state)
 	c.Delete(once.Key("backup"))
-	expectMessages(t, "after version 1.5 has reported the removal", notifyIn(t, c, 3, "chat"), "")
+	expectMessages(t, "with details, but without a state", notifyIn(t, c, 3, "chat"), "")
 	expectKeys("")
 
 	c.Put("notified/notify;commands", `[{"command":"a","run":"4"}]`, 0)

@@ -102,8 +102,8 @@ conch jobs notify -- cat >sent && exit 8
 grep 'job a failed' sent && grep 'job b failed' sent`), 0)
 }
 
-// Version 1.5 needs only the keys notified/SENDER/NAME, and a role or a quota may allow no others.
-func TestNotifySendsEachChangeOnceWithOnlyTheKeysOfVersion150(t *testing.T) {
+// A role or a quota may allow only the keys notified/SENDER/NAME.
+func TestNotifySendsEachChangeOnceWithOnlyTheKeysOfStates(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()

@@ -21,7 +21,7 @@ const stateRemoved = "removed"
 // sentAlert is what a command has been told about a job or a warning. The zero value means that there is no alert.
 type sentAlert struct {
 	State string `json:"-"` // has a key of its own; see alertKeys
-	// SentMillis is the time of the latest message on the cluster's clock. It is 0 if version 1.5 has recorded only the State.
+	// SentMillis is the time of the latest message on the cluster's clock. It is 0 if only the State is stored.
 	SentMillis int64 `json:"sent_ms"`
 	// PeriodMillis and Cause are the [jobrecord.Summary.FailureIdentity] in the latest message.
 	PeriodMillis int64  `json:"period_ms,omitempty"`
@@ -154,7 +154,8 @@ func compareAlert(sent sentAlert, now jobStatus) alertChange {
 	return alertChange{record: sent}
 }
 
-// completeAlert guesses the details of an alert that version 1.5 has sent, so that the alert is not repeated.
+// completeAlert guesses the details of an alert of which only the state is stored, so that the alert is not repeated. Version 1.5 stored
+// no details, and a role or a quota may reject them.
 func completeAlert(state string, now jobStatus) sentAlert {
 	sent := now.sentAlert
 	sent.State = state

@@ -25,10 +25,7 @@ import (
 //	;N;warnings/ID     the sentAlert of a warning of conch status, as JSON
 //	;N;unsent/KEY      the sentAlert of a message for which the command was started, and has not succeeded
 //
-// Version 1.5 reads and writes only the states of slot 0. It would repeat an alert whose key had another value, and report any other key
-// among them as a removed job. SENDER is escaped, and so has neither a slash nor a semicolon.
-//
-// A role or a quota may allow only the keys of version 1.5, so a pass needs only the states.
+// SENDER is escaped, and so has neither a slash nor a semicolon. A role or a quota may allow only the states, so a pass needs no other key.
 
 // maxSlots limits the commands of one sender.
 const maxSlots = 16
@@ -146,7 +143,8 @@ func (k *alertKeys) warningsPrefix() string { return k.optionalPrefix() + "warni
 func (k *alertKeys) unsentPrefix() string   { return k.optionalPrefix() + "unsent/" }
 
 // read returns the sent alerts by the names of their jobs. Details count only if they were written together with their state, because
-// version 1.5 may have changed the state since. Details without a state yield an alert without a State, so that they get deleted.
+// writeJobAlert may have stored a later state alone.
+// Details without a state yield an alert without a State, so that they get deleted.
 func (k *alertKeys) read(ctx context.Context) (map[string]sentAlert, error) {
 	sent, revisions := map[string]sentAlert{}, map[string]uint64{}
 	err := k.readEach(ctx, k.statePrefix(), func(name string, kv sdk.KeyValue) {
