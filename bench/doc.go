@@ -10,9 +10,8 @@
 //
 // A run has three rounds by default, and each figure is the median of the rounds. A round has these steps:
 //
-//  1. It measures the machine's baselines: disk, loopback and a bare quorum commit.
-//  2. It starts each system in turn on loopback, with fresh data under -data, and runs the workloads one after the other.
-//  3. It starts a fresh cluster for each workload that needs one, such as idle sessions.
+//  1. It starts each system in turn on loopback, with fresh data under -data, and runs the workloads one after the other.
+//  2. It starts a fresh cluster for each workload that needs one, such as idle sessions.
 //
 // A run always ends: -limit is its timeout. The run then kills its servers and removes their data. If bench itself dies,
 // the kernel kills the servers. A failed workload becomes a note below the table, and the exit code is 1.

@@ -17,7 +17,7 @@ import (
 
 // workloadKinds are the names of the workloads, in the order of the table.
 var workloadKinds = []string{
-	"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv",
+	"network", "cycles", "background", "handover", "contention", "affinity", "observers", "kv",
 	"api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash",
 }
 

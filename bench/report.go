@@ -9,7 +9,7 @@ import (
 // reportStages are the flags of the stages of -report. Together, the stages produce every figure of docs/performance.md.
 var reportStages = []string{
 	"-systems conch,etcd,zookeeper -work network -run-in 2s",
-	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -time 3s -run-in 500ms",
+	"-systems conch,etcd,redis -work cycles,background,handover,affinity,observers,kv -clients 1,64,256 -time 3s -run-in 500ms",
 	"-systems zookeeper -work cycles -clients 64 -time 3s -warmup 1s -run-in 8s",
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
 	"-systems conch -work idle",
