@@ -6541,7 +6541,7 @@ type LockHistoryResponse struct {
 	Tenures           []*LockTenure          `protobuf:"bytes,1,rep,name=tenures,proto3" json:"tenures,omitempty"`                                               // oldest first
 	CompactedRevision uint64                 `protobuf:"varint,2,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"` // before this revision, only the last 20 tenures are kept, for 30 days
 	Revision          uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Exactly one of these fields is set. Nodes of version 1.6.0 set neither, and return only the first page.
+	// Exactly one of these fields is set.
 	NextPage      string `protobuf:"bytes,4,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"` // selects the page with the next older tenures
 	Complete      bool   `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`                // no older tenure is recorded
 	unknownFields protoimpl.UnknownFields

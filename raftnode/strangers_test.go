@@ -55,11 +55,9 @@ func TestNodeObeysOnlyRejectionsFromItsOwnCluster(t *testing.T) {
 		obeys     bool
 	}{
 		"recorded peer":                        {probeResponse{Node: "2", Directory: "22"}, true},
-		"recorded peer of 1.3.0":               {probeResponse{Directory: "22"}, true},
 		"new member that knew a recorded peer": {probeResponse{Node: "9", Directory: "99", PeerDirectories: []string{"33"}}, true},
 		"new member that knew no such peer":    {probeResponse{Node: "9", Directory: "99", PeerDirectories: []string{"88"}}, false},
 		"stranger":                             {probeResponse{Node: "2", Directory: "99"}, false},
-		"stranger of 1.3.0":                    {probeResponse{Directory: "99"}, false},
 	} {
 		for kind, reason := range map[string]error{"removed": ErrRemoved, "other directory": ErrOtherDirectory} {
 			t.Run(name+"/"+kind, func(t *testing.T) {

@@ -241,15 +241,5 @@ func TestClientProbesQuorumOnlyIfWatchingWithoutKeepAlives(t *testing.T) {
 		if n := f.requestCount("who_am_i") - before; n != 0 {
 			t.Errorf("a client without sessions and watches sent %d probes, want 0", n)
 		}
-
-		// The first release has no WhoAmI, and its greeting does not identify the cell instance ("life").
-		f.withLock(func() { f.life = 0 })
-		f.breakConnections("n1:1")
-		logWatch(t, c)
-		time.Sleep(time.Minute)
-		if f.requestCount("who_am_i") != before || f.requestCount("range") == 0 {
-			t.Errorf("an old server was probed with %d WhoAmI and %d Range requests, want only Range requests",
-				f.requestCount("who_am_i")-before, f.requestCount("range"))
-		}
 	})
 }

@@ -213,7 +213,6 @@ func TestOnlyFullResponseCacheIsRecognizedAmongLimits(t *testing.T) {
 		want    bool
 	}{
 		{api.Cause_RESPONSE_CACHE_FULL, "any wording", true},
-		{api.Cause_CAUSE_UNSPECIFIED, "too many unacknowledged replies in session 7: 1024 of at most 1024", true},
 		{api.Cause_CAUSE_UNSPECIFIED, `lock "unacknowledged replies" has 9 waiters, which is the limit`, false},
 	} {
 		err := errorFromWire("lock", "x", &api.Error{Code: api.Code_LIMIT_REACHED, Cause: tt.cause, Message: tt.message})

@@ -80,7 +80,7 @@ func TestCopyFailsOverAndRejectsIncompleteBackups(t *testing.T) {
 	}{
 		{"the second node returns a backup", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
 		{"the first node loses its leader", []http.HandlerFunc{rejectingHandler(504, "UNKNOWN_OUTCOME", "leader changed"), gives}, nil, ""},
-		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
+		{"another web server", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "unexpected HTTP status 404"},
 		{"no leader", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
 		{"quorum lost", []http.HandlerFunc{rejectingHandler(504, "UNKNOWN_OUTCOME", "leader changed")}, sdk.ErrNoLeader, "use --stale"},
 		{

@@ -28,9 +28,9 @@ func deriveProofKey(secret []byte) (ed25519.PrivateKey, error) {
 // ProofKey returns the public key with which a client proves the current secret.
 func (s *Secret) ProofKey() ed25519.PublicKey { return s.current.proofKey.Public().(ed25519.PublicKey) }
 
-// ErrProofUnsupported means that a node has the cluster secret, but has not asked for its proof.
-var ErrProofUnsupported = errors.New("the node does not accept the cluster secret as a credential, which requires version 1.8.0: " +
-	"upgrade the node, set CONCH_URL to a URL from conch access, or run the command on the node without --endpoints")
+// errProofNotRequested means that a node has the cluster secret, but has not asked for its proof.
+var errProofNotRequested = errors.New("the node does not accept the cluster secret as a credential: " +
+	"set CONCH_URL to a URL from conch access, or run the command on the node without --endpoints")
 
 // ProofConfig returns the TLS configuration of a client that proves the current secret. The client trusts only the nodes that have
 // this secret, and fails instead of continuing without an identity.
@@ -48,7 +48,7 @@ func (s *Secret) ProofConfig() (*tls.Config, error) {
 	cfg.Certificates = []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: s.current.proofKey}}
 	cfg.VerifyConnection = func(state tls.ConnectionState) error {
 		if state.NegotiatedProtocol != clusterurl.SecretProtocol {
-			return ErrProofUnsupported
+			return errProofNotRequested
 		}
 		return nil
 	}

@@ -3,6 +3,7 @@ package certificates
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -128,5 +129,17 @@ func TestProofKeyOfSecretNeverChanges(t *testing.T) {
 	}
 	if got, want := fmt.Sprintf("%x", secret.ProofKey()), "99b47a1d1dc2bfd608df09acdb101c433e31090630546e2c18bd3a912868bc70"; got != want {
 		t.Errorf("the proof key is %s, want %s, which other versions derive", got, want)
+	}
+}
+
+func TestProofFailsUnlessNodeAsksForIt(t *testing.T) {
+	cfg, err := mustParseSecret(t, oldSecret).ProofConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for protocol, want := range map[string]error{clusterurl.SecretProtocol: nil, "": errProofNotRequested} {
+		if got := cfg.VerifyConnection(tls.ConnectionState{NegotiatedProtocol: protocol}); !errors.Is(got, want) {
+			t.Errorf("with the negotiated protocol %q, the handshake ends with %v, want %v", protocol, got, want)
+		}
 	}
 }

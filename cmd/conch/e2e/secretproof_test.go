@@ -8,14 +8,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/cmd/conch/certificates"
 	"github.com/conch-lock/conch/internal/clusterurl"
-	"github.com/conch-lock/conch/testkit/tier"
 )
 
 // withSecretFile is the setting of a machine that has the secret of a secureNode.
@@ -125,23 +122,6 @@ func TestNoOtherCertificatePassesAsProofOfClusterSecret(t *testing.T) {
 		must(t, response.Body.Close())
 		if accepted := response.StatusCode == http.StatusOK; accepted != x.accepted {
 			t.Errorf("%s gets the status %q, want acceptance to be %v", name, response.Status, x.accepted)
-		}
-	}
-}
-
-func TestVersion170NodeGivesClearErrorForClusterSecret(t *testing.T) {
-	tier.Require(t, tier.CI, "starts a released node")
-	t.Parallel()
-	f := newForegroundNodes(t)
-	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Version == "1.7.0" })
-	f.program = released.All[i].NeedProgram(t)
-	f.start("init", "a", "n1", "", "127.0.0.2")
-	f.awaitHealthy("a", 1)
-	for _, command := range []string{"access app/web", "snapshot save x.snapshot"} {
-		env := []string{withSecretFile, "CONCH_ENDPOINTS=" + secureNode{f}.endpoint()}
-		got := runConch(t.Context(), f.dir, env, strings.Fields(command+" --timeout 2s")...)
-		if want := certificates.ErrProofUnsupported.Error(); !strings.Contains(got.errors, want) {
-			t.Errorf("conch %s gives %v, want the error %q", command, got, want)
 		}
 	}
 }

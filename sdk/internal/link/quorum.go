@@ -8,12 +8,6 @@ import (
 
 // QuorumProbe returns a linearizable read, which a node answers only if it is in sync with a leader that has a quorum.
 func (l *Link) QuorumProbe(id uint64) *api.Request {
-	if l.CellIncarnation == 0 { // the server may be too old for WhoAmI
-		return &api.Request{
-			Id: id,
-			Op: &api.Request_Range{Range: &api.RangeRequest{Cell: l.cell, Key: []byte{0}, CountOnly: true, Limit: 1}},
-		}
-	}
 	return &api.Request{Id: id, Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{Cell: l.cell}}} // needs no permission
 }
 
