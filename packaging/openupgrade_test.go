@@ -20,51 +20,44 @@ listen-peer = "10.0.0.%[1]d:7754"
 initial-cluster = "n1=10.0.0.1:7754,n2=10.0.0.2:7754,n3=10.0.0.3:7754"
 `
 
-// lastOpenByDefault is the last release whose nodes were open without --insecure. A package can skip the releases after it.
-var lastOpenByDefault = released.Version("1.6.0")
+// dropInFile changes the unit of a node.
+const dropInFile = "/etc/systemd/system/conch.service.d/override.conf"
 
-// upgradeSteps are drop-ins that keep a node open, one for each machine.
-var upgradeSteps = []string{
+// openDropIns are drop-ins that keep a node open, one for each machine.
+var openDropIns = []string{
 	"[Service]\nEnvironment=CONCH_INSECURE=true\n",
 	"[Unit]\nAfter=time-sync.target\n[Service]\nEnvironmentFile=/etc/default/conch",
 	"[Service]\nExecStart=\nExecStart=conch serve \\\n  --config /etc/conch.toml --insecure\n",
 }
 
 // TestPackageUpgradeOfOpenClusterKeepsLocks upgrades a cluster that has no TLS and no authentication, while a client on a fourth
-// machine holds a lock.
+// machine holds a lock. The package restarts a node only if the node's settings keep the node open.
 func TestPackageUpgradeOfOpenClusterKeepsLocks(t *testing.T) {
 	tier.Require(t, tier.Containers, "boots containers")
 	testenv.RequireRoot(t, "it boots containers")
 	work := t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	newPackage := packBinary(t, work, testVersion)
+	nodes, client := startOpenCluster(t, packReleasedBinary(t, released.Newest()), newPackage)
 
-	t.Run("from the previous release", func(t *testing.T) {
-		nodes, client := startOpenCluster(t, packReleasedBinary(t, released.Newest()), newPackage, upgradeSteps)
-		for i, m := range nodes {
-			if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
-				t.Fatalf("the upgrade with the drop-in %q printed\n%s\nwant a restart without a warning", upgradeSteps[i], out)
+	for i, m := range nodes {
+		before := mainPID(t, m, "conch")
+		out := m.run(t, "rm "+dropInFile+"; dpkg -i /shared/new.deb")
+		for _, want := range []string{"--insecure", "the node was not restarted", "Environment=CONCH_INSECURE=true"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("the upgrade without a drop-in printed\n%s\nwant it to contain %q", out, want)
 			}
-			m.await(t, "conch status --check")
 		}
-		checkLockIsStillHeld(t, client)
-	})
-	t.Run("from a release that needed no setting", func(t *testing.T) {
-		nodes, client := startOpenCluster(t, packReleasedBinary(t, lastOpenByDefault), newPackage, nil)
-		for _, m := range nodes {
-			before := mainPID(t, m, "conch")
-			out := m.run(t, "dpkg -i /shared/new.deb")
-			t.Log(out)
-			for _, want := range []string{"--insecure", "the node was not restarted", "Environment=CONCH_INSECURE=true"} {
-				if !strings.Contains(out, want) {
-					t.Errorf("the upgrade printed\n%s\nwant it to contain %q", out, want)
-				}
-			}
-			m.expect(t, "systemctl show --value --property MainPID conch", before)
-			m.expect(t, "systemctl list-units --all --no-legend 'conch-upgrade*'", "")
+		m.expect(t, "systemctl show --value --property MainPID conch", before)
+		m.expect(t, "systemctl list-units --all --no-legend 'conch-upgrade*'", "")
+
+		m.write(t, dropInFile, openDropIns[i])
+		if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
+			t.Fatalf("the upgrade with the drop-in %q printed\n%s\nwant a restart without a warning", openDropIns[i], out)
 		}
-		checkLockIsStillHeld(t, client)
-	})
+		m.await(t, "conch status --check")
+	}
+	checkLockIsStillHeld(t, client)
 }
 
 // ownCertificateSettings is added to /etc/conch.toml.
@@ -76,18 +69,20 @@ cacert = "/srv/certs/nodes-ca.pem"
 `
 
 // TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication repeats the upgrade while the old process keeps running.
+// That process is open to the network, but the setting for that is gone.
 func TestPackageUpgradeRestartsNodeWithTLSOnlyIfAllCellsEnforceAuthentication(t *testing.T) {
 	tier.Require(t, tier.Containers, "boots a container")
 	testenv.RequireRoot(t, "it boots a container")
 	m, work := bootMachines(t, 1)[0], t.TempDir()
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	copyTo(t, packBinary(t, work, testVersion), filepath.Join(m.shared, "new.deb"))
-	copyTo(t, packReleasedBinary(t, lastOpenByDefault), filepath.Join(m.shared, "old.deb"))
+	copyTo(t, packReleasedBinary(t, released.Newest()), filepath.Join(m.shared, "old.deb"))
 	m.write(t, "/srv/settings", ownCertificateSettings)
+	m.write(t, dropInFile, openDropIns[0])
 	m.run(t, `dpkg -i /shared/old.deb; cp /usr/bin/conch /srv/old-conch; cat /srv/settings >>/etc/conch.toml
 conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/certs; systemctl enable --now conch`)
 	m.await(t, "conch status --check")
-	m.run(t, "conch cells create billing --quota 64MiB")
+	m.run(t, "conch cells create billing --quota 64MiB; rm "+dropInFile)
 	before := mainPID(t, m, "conch")
 
 	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: default, billing.")
@@ -103,18 +98,15 @@ conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/cert
 }
 
 // startOpenCluster starts three nodes and a lock holder from the old package. The new package is in /shared/new.deb.
-// dropIns is empty, or has one for each node.
-func startOpenCluster(t *testing.T, oldPackage, newPackage string, dropIns []string) (nodes []*machine, client *machine) {
+func startOpenCluster(t *testing.T, oldPackage, newPackage string) (nodes []*machine, client *machine) {
 	machines := bootMachines(t, 4)
 	nodes, client = machines[:3], machines[3]
 	copyTo(t, oldPackage, filepath.Join(client.shared, "old.deb"))
 	copyTo(t, newPackage, filepath.Join(client.shared, "new.deb"))
 	for i, m := range nodes {
 		m.write(t, "/srv/settings", fmt.Sprintf(openNodeSettings, i+1))
-		if len(dropIns) > 0 {
-			m.write(t, "/etc/default/conch", "CONCH_INSECURE=true\n")
-			m.write(t, "/etc/systemd/system/conch.service.d/override.conf", dropIns[i])
-		}
+		m.write(t, "/etc/default/conch", "CONCH_INSECURE=true\n")
+		m.write(t, dropInFile, openDropIns[i])
 		m.run(t, "dpkg -i /shared/old.deb; cat /srv/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
 	}
 	nodes[0].await(t, "conch status --check")

@@ -51,6 +51,11 @@ tls: {secretName: certificates}
 metrics: {enabled: true}
 backup: {every: 1h, keep: 12, storage: 9Gi, secretName: backup-token}
 `,
+	"a certificate for browsers, and backups with the cluster secret": `
+secretName: cluster-secret
+tls: {secretName: certificates}
+backup: {every: 1h}
+`,
 	"restore from S3": `
 secretName: cluster-secret
 replicas: 1

@@ -98,7 +98,7 @@ func (e *driverStderr) split() (losses, others string) {
 func availableDrivers(t *testing.T, candidates []clientDriver, clients string) (available []clientDriver) {
 	for _, d := range candidates {
 		if d.client == "java" && (!includesJava(t) || javaclient.Check(clients) != nil) {
-			continue // Releases before 1.2.0 have no Java client.
+			continue
 		}
 		if d.isInstalled(t) {
 			available = append(available, d)

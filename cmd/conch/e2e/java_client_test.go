@@ -44,8 +44,7 @@ func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
 	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
 	program := released.Newest().NeedProgram(t)
-	const tests = "-Dtest=!NameConflictTest" // The released nodes do not report a lock and an election of the same name.
-	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test", tests)
+	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {

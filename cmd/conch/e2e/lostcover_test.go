@@ -76,12 +76,14 @@ func TestReleasedReplicaCountsAsStandby(t *testing.T) {
 	s.output(old + " jobs pause team/report; " + old + " jobs resume team/report; " + old + " jobs ls --check")
 	s.crash(standby)
 	s.expectOutput("conch jobs ls --check || true", "has only one left")
+	s.expectOutput(old+" jobs ls --check || true", "has only one left")
 
 	s.start(old, "", "true")
 	s.awaitReplicas(2)
 	current.stop(t)
+	s.awaitNeed(false) // The released replica records the scale-down.
 	s.crash(current)
-	s.expectOutput("conch jobs ls --check") // The survivor cannot record the scale-down.
+	s.expectOutput("conch jobs ls --check")
 }
 
 func TestDeniedJobAlertsAndDeniedReplicaExitsWithOneMail(t *testing.T) {
