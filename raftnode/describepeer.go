@@ -3,13 +3,12 @@ package raftnode
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 )
 
 // PeerView is what another node knows about its group. It is empty if that node has no group yet.
 type PeerView struct {
-	Members     []Member // An address is empty if the node does not report it.
+	Members     []Member
 	Directories []uint64 // the IDs of the data directories that the node has met, also those of former members
 }
 
@@ -27,13 +26,7 @@ func DescribePeer(ask func(question []byte) ([]byte, error)) (view PeerView, err
 	if err := json.Unmarshal(text, &a); err != nil {
 		return view, fmt.Errorf("raftnode: cannot decode a peer's response: %w", err)
 	}
-	for _, name := range a.Members {
-		m := Member{Name: name}
-		if i := slices.IndexFunc(a.MemberAddresses, func(s storedMember) bool { return s.Name == name }); i >= 0 {
-			m.Address = a.MemberAddresses[i].Address
-		}
-		view.Members = append(view.Members, m)
-	}
+	view.Members = decodeMembers(a.MemberAddresses)
 	for _, digits := range a.PeerDirectories {
 		id, _ := strconv.ParseUint(digits, 16, 64) // no directory has the ID 0
 		view.Directories = append(view.Directories, id)

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
-	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -76,10 +75,6 @@ func (c memberCheck) ownName(probe func(address string) hostState) error {
 	case placed >= 0:
 		return app.UsageErrorf("this machine has the address of member %s, but the list of hosts makes it %s, and nothing was changed: run %s",
 			c.members[placed].Name, self, c.addCommand())
-	case c.members[named].Address == "":
-		return app.UsageErrorf("the list of hosts makes this machine %s, and the other nodes are too old to say whether that member runs, "+
-			"so nothing was changed: to add this machine, write NAME=HOST with a new name; to replace the member, first run %s on a node",
-			self, shellcmd.Format("conch members remove %s", self))
 	case len(probe(c.members[named].Address).Members) > 0:
 		return app.UsageErrorf("the list of hosts makes this machine %s, but that member is running at %s, and nothing was changed: "+
 			"to add this machine, run %s; to replace %[1]s, stop it first", self, c.members[named].Address, c.addCommand())
