@@ -44,7 +44,7 @@ func TestJoinCreatesRepairsAndRestoresPackagedCluster(t *testing.T) {
 		n2.expect(t, "systemctl is-enabled conch", "disabled")
 	})
 	t.Run("a unit that keeps a node open is rejected", func(t *testing.T) {
-		n2.write(t, "/etc/systemd/system/conch.service.d/override.conf", upgradeSteps[0])
+		n2.write(t, dropInFile, openDropIns[0])
 		n2.expectPart(t, "systemctl daemon-reload; ! "+joinThree+withSecret, "remove CONCH_INSECURE")
 		n2.run(t, "systemctl revert conch")
 	})

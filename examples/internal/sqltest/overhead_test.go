@@ -24,7 +24,7 @@ func BenchmarkTakeover(b *testing.B) {
 	const timeout = 10 * time.Second
 	server := startPostgres(b)
 	for _, version := range []struct{ name, script string }{
-		{"1.2.0", releasedFenceScript(b, released.Version("1.2.0"))}, {"current", server.fenceScript(b)},
+		{"released", releasedFenceScript(b, released.Newest())}, {"current", server.fenceScript(b)},
 	} {
 		for _, hold := range []time.Duration{100 * time.Millisecond, 2 * time.Second} {
 			b.Run(fmt.Sprintf("%s/%v", version.name, hold), func(b *testing.B) {
@@ -78,8 +78,8 @@ func BenchmarkWriteOverhead(b *testing.B) {
 	const protect, advance = "CALL conch_fence_protect('orders', 'r')", "CALL conch_fence_advance('r', 5)"
 	plain := open()
 	variants := map[string]*sql.DB{
-		"1.2.0":   open(releasedFenceScript(b, released.Version("1.2.0")), protect, advance),
-		"current": open(script, protect, advance),
+		"released": open(releasedFenceScript(b, released.Newest()), protect, advance),
+		"current":  open(script, protect, advance),
 		"1024-shards": open(script, "CALL conch_fence_protect('orders', 'r/*')",
 			"INSERT INTO conch_fence SELECT 'r/' || i, i FROM generate_series(1, 1024) i", "ANALYZE conch_fence"),
 	}
@@ -103,7 +103,7 @@ func BenchmarkWriteOverhead(b *testing.B) {
 			for name, micros := range added {
 				b.ReportMetric(median(micros), name+"-µs")
 			}
-			b.ReportMetric(median(added["current"])/median(added["1.2.0"]), "current/1.2.0")
+			b.ReportMetric(median(added["current"])/median(added["released"]), "current/released")
 		})
 	}
 }
@@ -111,10 +111,7 @@ func BenchmarkWriteOverhead(b *testing.B) {
 // BenchmarkAdvance reports the server CPU time of an uncontended advance on an open connection. Each round measures every version.
 func BenchmarkAdvance(b *testing.B) {
 	server := startPostgres(b)
-	scripts := map[string]string{"current": server.fenceScript(b)}
-	for _, version := range []string{"1.2.0", "1.3.0"} {
-		scripts[version] = releasedFenceScript(b, released.Version(version))
-	}
+	scripts := map[string]string{"current": server.fenceScript(b), "released": releasedFenceScript(b, released.Newest())}
 	for _, fences := range []int{10, 1_000_000} {
 		b.Run(fmt.Sprint(fences), func(b *testing.B) {
 			databases, micros := map[string]*sql.DB{}, map[string][]float64{}
