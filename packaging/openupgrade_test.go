@@ -86,11 +86,11 @@ conch certs create --dir /srv/certs --node n1=10.0.0.1; chown -R conch /srv/cert
 	before := mainPID(t, m, "conch")
 
 	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: default, billing.")
-	m.run(t, "/srv/old-conch auth enable --now --out /srv/default.token")
-	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: billing.")
+	m.run(t, "/srv/old-conch --cell billing auth enable --now --out /srv/billing.token")
+	m.expectPart(t, "dpkg -i /shared/new.deb", "do not enforce authentication: default.")
 	m.expect(t, "systemctl show --value --property MainPID conch", before)
 
-	m.run(t, "/srv/old-conch --cell billing auth enable --now --out /srv/billing.token")
+	m.run(t, "/srv/old-conch auth enable --now --out /srv/default.token")
 	if out := m.run(t, "dpkg -i /shared/new.deb"); strings.Contains(out, "WARNING") || !runsInstalledBinary(t, m) {
 		t.Fatalf("with authentication in all cells, the upgrade printed\n%s\nwant a restart without a warning", out)
 	}
