@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/cmd/conch/backup"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/testkit/cluster"
@@ -49,47 +48,51 @@ func (f *multiCellCluster) listBackups() (list []backup.Entry) {
 func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real nodes")
 	t.Parallel()
-	testBackupsSurviveLoss(t, binary, "--all-cells")
+	f, n := newSingleNodeCluster(t, binary)
+	f.saveTwoBackups(binary, "--all-cells")
+	f.wipeNode(n)
+	f.startNodes(n)
+	f.checkBackupsSurviveLoss("--all-cells")
+}
+
+// recordBackupSeries stores a directory with two backups. It returns the flag that selects their cells.
+func recordBackupSeries(r *recording) any {
+	f, _ := newSingleNodeCluster(r.t, r.program)
+	f.dir = r.dir
+	if r.release.Level == 4 {
+		f.saveTwoBackups(r.program, "--cell=default")
+		return "--cell=default"
+	}
+	f.saveTwoBackups(r.program, "--all-cells")
+	return "--all-cells"
 }
 
 func TestRetentionKeepsBackupsSavedByReleasedVersionsAfterDataLoss(t *testing.T) {
-	tier.Require(t, tier.Upgrades, "runs the binary of each release")
+	tier.Require(t, tier.CI, "restores the backups of each release")
 	t.Parallel()
-	for _, r := range released.All {
-		if r.Level < 4 { // These releases do not support backups.
-			continue
-		}
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			scope := "--all-cells"
-			if r.Level == 4 {
-				scope = "--cell=default"
-			}
-			testBackupsSurviveLoss(t, r.NeedProgram(t), scope)
-		})
-	}
+	forEachStoredRelease(t, "backups", func(s *storedData, scope string) {
+		f, _ := newSingleNodeCluster(s.t, binary)
+		f.dir = s.dir
+		f.checkBackupsSurviveLoss(scope)
+	})
 }
 
-// testBackupsSurviveLoss has the lost cluster, and the command that saved its backups, run the given binary.
-func testBackupsSurviveLoss(t *testing.T, program, scope string) {
-	f, n := newSingleNodeCluster(t, program)
-	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
+// saveTwoBackups has a binary save the cluster into the directory backups.
+func (f *multiCellCluster) saveTwoBackups(program, scope string) {
+	must(f.t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
 	f.retryUntilAccepted("cells create team --quota 16MiB")
 	f.mustRun("kv put rate 19")
-	save := "snapshot save backups --keep 2 " + scope
-	waitFor(t, "two backups", func() bool { // version 1.0.0 replaces a backup of the same second
-		cmd := exec.CommandContext(timeoutContext(t, time.Minute), program, strings.Fields(save)...)
-		cmd.Dir, cmd.Env = f.dir, append(os.Environ(), f.env...)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("conch %s failed: %v: %s", save, err, out)
-		}
+	waitFor(f.t, "two backups", func() bool { // Two saves in quick succession can get the same name.
+		mustRun(f.t, program, f.Nodes()[0], "snapshot save --keep 2 "+scope, filepath.Join(f.dir, "backups"))
 		return len(f.listBackups()) == 2
 	})
+}
+
+// checkBackupsSurviveLoss needs an empty cluster, and the result of saveTwoBackups from a cluster that was lost.
+func (f *multiCellCluster) checkBackupsSurviveLoss(scope string) {
+	t, n, save := f.t, f.Nodes()[0], "snapshot save backups --keep 2 "+scope
 
 	// 1. The empty cluster's backups are counted separately.
-	f.wipeNode(n)
-	n.Binary = binary
-	f.startNodes(n)
 	for range 3 {
 		f.expectOutput(0, save, "--keep leaves 2 backups from before the loss")
 	}
@@ -113,6 +116,9 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	f.expectOutput(0, "snapshot verify backups", good, empty, "complete and valid")
 	f.mustRun("%s", restore+good)
 	f.startNodes(n)
+	if scope == "--all-cells" {
+		skipRestoreWait(t, n, "team")
+	}
 	f.expectOutput(0, "kv get rate", "19")
 
 	// 3. The restored cluster continues the series.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package e2e
 
 import (
@@ -5,81 +7,62 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade has a release record failed runs, and the alerts that conch jobs notify has sent.
-// After a crash and an upgrade, no alert may be repeated, and a recovery must be reported. The same must hold after a rollback to
-// the newest release.
-func TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade(t *testing.T) {
-	t.Parallel()
-	for _, r := range released.Since("1.5.0") {
-		t.Run(r.Commit, func(t *testing.T) {
-			old := r.NeedProgram(t)
-			requireShell(t)
-			c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir(), Nodes: 1})
-			must(t, err)
-			closeAtCleanup(t, c)
-			startAll(t, c)
-			u := &scriptUser{t: t, program: old, endpoint: c.Nodes()[0].Endpoint}
-			if r == released.Newest() { // The node is rolled back below.
-				c.Nodes()[0].Env = []string{fmt.Sprint("CONCH_MAX_LEVEL=", r.Level)}
-			}
-			restartWith := func(program string) {
-				must(t, c.KillAll())
-				c.Nodes()[0].Binary, u.program = program, program
-				startAll(t, c)
-			}
-			u.failFirstAttempt("retrying", "--keep-stderr")
-			u.runCommand("once team/loud --cron @yearly --attempts 1 --keep-output -- sh -c", "echo broken; exit 3")
-			u.expectAlert("job team/loud failed")
-			before := u.readJobStates()
-			for _, want := range []string{`"retry_delay_ms":3600000`, `"keeps":"stderr"`, `"keeps":"output"`, `"state":"retrying"`} {
-				if all := string(toJSON(before)); !strings.Contains(all, want) {
-					t.Fatalf("the reports of the release lack %s, want every kind of data in them: %s", want, all)
-				}
-			}
-
-			restartWith(binary)
-			for _, d := range findDifferencesExcept(readPosition, "", before, u.readJobStates()) {
-				t.Errorf("after the upgrade, the status of the jobs differs from the release: %s", d)
-			}
-			u.expectAlert("")
-			u.runCommand("once run team/loud -- true")
-			u.expectAlert("job team/loud has recovered")
-			u.runCommand("once run team/loud -- false")
-			u.expectAlert("job team/loud failed")
-
-			if r != released.Newest() {
-				return
-			}
-			restartWith(old)
-			u.expectAlert("")
-
-			// Both versions take turns, also with a record that has a first failure and a manual run.
-			for _, program := range []string{binary, old, binary} {
-				u.program = program
-				u.runCommand("once run team/loud --keep-output -- sh -c", "echo again; exit 1")
-				u.expectAlert("")
-			}
-			u.program = old
-			u.runCommand("once run team/loud -- true")
-			u.expectAlert("job team/loud has recovered")
-			u.program = binary
-			u.expectAlert("")
-		})
-	}
+// recordAlerts stores failed runs, and the alerts that conch jobs notify has sent.
+func recordAlerts(r *recording) any {
+	n, u := startSingleNode(r.t, r.newCluster(1))
+	u.failFirstAttempt("retrying", "--keep-stderr")
+	u.runCommand("once team/loud --cron @yearly --attempts 1 --keep-output -- sh -c", "echo broken; exit 3")
+	u.expectAlert("job team/loud failed")
+	reports := recordReports(r.t, n, "", "jobs status retrying", "jobs status team/loud")
+	reports.requireTexts(r.t, `"retry_delay_ms":3600000`, `"keeps":"stderr"`, `"keeps":"output"`, `"state":"retrying"`)
+	must(r.t, n.Kill())
+	return reports
 }
 
-func (u *scriptUser) readJobStates() (states []any) {
-	u.t.Helper()
-	for _, job := range []string{"retrying", "team/loud"} {
-		out, err := u.newCommand(u.program, "jobs status "+job).Output()
-		must(u.t, err)
-		states = append(states, parseJSONLines(out)...)
-	}
-	return states
+// TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade checks that no alert of a release is repeated after a crash and an upgrade, and that
+// a recovery is reported. The same must hold after a rollback to the newest release.
+func TestJobStatesAndSentAlertsOfReleaseSurviveUpgrade(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a node on the data of each release")
+	t.Parallel()
+	requireShell(t)
+	forEachStoredRelease(t, "alerts", func(s *storedData, reports storedReports) {
+		t, c := s.t, s.newCluster(1)
+		if s.isNewest() { // The node is rolled back below.
+			c.Nodes()[0].Env = []string{fmt.Sprint("CONCH_MAX_LEVEL=", s.release.Level)}
+		}
+		n, u := startSingleNode(t, c)
+		reports.moveJobsToPresent(t, dialCluster(t, c))
+		reports.check(t, "after the upgrade", n, reports.commands()...)
+		u.expectAlert("")
+		u.runCommand("once run team/loud -- true")
+		u.expectAlert("job team/loud has recovered")
+		u.runCommand("once run team/loud -- false")
+		u.expectAlert("job team/loud failed")
+
+		if !s.isNewest() {
+			return
+		}
+		old := s.release.NeedProgram(t)
+		must(t, n.Kill())
+		n.Binary, u.program = old, old
+		startAll(t, c)
+		u.expectAlert("")
+
+		// Both versions take turns, also with a record that has a first failure and a manual run.
+		for _, program := range []string{binary, old, binary} {
+			u.program = program
+			u.runCommand("once run team/loud --keep-output -- sh -c", "echo again; exit 1")
+			u.expectAlert("")
+		}
+		u.program = old
+		u.runCommand("once run team/loud -- true")
+		u.expectAlert("job team/loud has recovered")
+		u.program = binary
+		u.expectAlert("")
+	})
 }
 
 // expectAlert runs conch jobs notify as two senders, whose keys differ in every part. Each must send one message that begins with

@@ -1,239 +1,219 @@
+//go:build linux
+
 package e2e
 
 import (
 	"context"
 	"fmt"
-	"path/filepath"
-	"reflect"
+	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease kills three nodes of each release while clients write, and starts the current
-// binary on their data directories. Every cell must reach the newest feature level with all its data: permissions, jobs, history, held
-// locks and acknowledged writes. Then the release's backups are restored.
-func TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease(t *testing.T) {
-	t.Parallel()
-	for _, r := range released.All {
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			old := r.NeedProgram(t)
-			c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir()})
-			must(t, err)
-			closeAtCleanup(t, c)
-			startAll(t, c)
-			cells := createReleasedCells(t, c, r)
-			crashDuringWrites(t, c, cells)
-
-			for _, n := range c.Nodes() {
-				n.Binary = binary
-			}
-			_, newest := coordinator.Levels()
-			(&multiCellCluster{Cluster: c, t: t}).startNodes(c.Nodes()[:2]...)
-			for _, cell := range cells {
-				// A quorum is enough for the oldest level that nodes write.
-				awaitCellLevel(t, c.Nodes()[1], cell.name, int(machine.Writable), anyReason)
-			}
-			startAll(t, c)
-			for _, cell := range cells {
-				awaitCellLevel(t, c.Nodes()[1], cell.name, newest, "")
-				cell.checkAfterCrash()
-			}
-			if r.Level < newest {
-				checkOldBinaryRejectsData(t, c.Nodes()[2], r, old)
-			}
-
-			if r.Level >= 3 { // The first release has no backups.
-				must(t, c.KillAll())
-				checkRestore(t, cells)
-			}
-		})
-	}
+// storedCell is what a release has written to one cell of a cluster.
+type storedCell struct {
+	Name        string
+	IsSingle    bool   // the cell has only one replica, on n2
+	Backup      string // the name of the cell's backup; empty for the first release, which has no backups
+	HeldSession sdk.SessionID
+	HeldToken   sdk.Token // with which HeldSession holds the lock "held"
+	Acked       int64     // the number of acknowledged keys under written/
+	History     []any     // see readHistoryAsJSON
+	Reports     storedReports
 }
 
-// releasedCell is a cell that a release has filled.
-type releasedCell struct {
-	t       *testing.T
-	cluster *cluster.Cluster
-	name    string
-	client  *sdk.Client
-	level   int // of the release
-
-	held     *sdk.Lock
-	history  storedHistory
-	reports  map[string][]any // what the release has printed, by command line
-	backup   string           // the path of the release's backup
-	acked    atomic.Int64     // the number of acknowledged keys under written/
-	isSingle bool             // the cell has only one replica
-}
-
-// createReleasedCells fills the cell default. If the release has cells, it also fills a cell on all nodes, and a cell on n2 alone.
-func createReleasedCells(t *testing.T, c *cluster.Cluster, r released.Release) []*releasedCell {
-	cells := []*releasedCell{{name: "default"}}
-	if r.Level >= 4 {
-		n2 := c.Nodes()[1]
-		mustRun(t, n2.Binary, n2, "cells create team")
-		mustRun(t, n2.Binary, n2, "cells create single --on n2")
-		awaitCellLevel(t, n2, "team", r.Level, "")
-		awaitCellLevel(t, n2, "single", r.Level, "")
-		cells = append(cells, &releasedCell{name: "team"}, &releasedCell{name: "single", isSingle: true})
+// recordCluster fills the cell default, a second cell on all three nodes, and a cell on n2 alone. It then kills the nodes while a client
+// writes to each cell, so that the logs can end with uncommitted entries.
+func recordCluster(r *recording) any {
+	t, c := r.t, r.newCluster(3)
+	startAll(t, c)
+	n2 := c.Nodes()[1]
+	cells := []*storedCell{{Name: "default"}, {Name: "team"}, {Name: "single", IsSingle: true}}
+	if r.release.Level < 4 {
+		cells = cells[:1]
+	} else {
+		mustRun(t, r.program, n2, "cells create team")
+		mustRun(t, r.program, n2, "cells create single --on n2")
 	}
 	for _, cell := range cells {
-		cell.t, cell.cluster, cell.client = t, c, dialCell(t, c, cell.name)
-		cell.level = r.Level
-		cell.fill(r)
+		if r.release.Level > 2 {
+			awaitCellLevel(t, n2, cell.Name, r.release.Level, "")
+		}
+		cell.fill(r, c)
 	}
-	return cells
-}
 
-// run runs a command in the cell with the binary of n2, which hosts every cell, and returns the JSON output.
-func (c *releasedCell) run(words string, more ...string) []any {
-	c.t.Helper()
-	if c.level >= 4 { // The first releases lack the flag. Without it, a backup of the latest releases covers all cells.
-		words = "--cell " + c.name + " " + words
-	}
-	n2 := c.cluster.Nodes()[1]
-	return parseJSONLines([]byte(mustRun(c.t, n2.Binary, n2, "-o json "+words, more...)))
-}
-
-func (c *releasedCell) fill(r released.Release) {
-	var err error
-	c.held, err = cluster.MustOpenSession(c.t, c.client).Lock(timeoutContext(c.t, time.Minute), "held")
-	must(c.t, err)
-	c.history = readHistory(c.t, c.client)
-	reports := []string{"locks ls", "elections ls", "kv get --prefix past/", "locks history past", "elections history past"}
-	if r.Level >= 7 {
-		c.run("auth grant add on-call ann")
-		c.breakLockOfRunningHolder()
-		reports = append(reports, "locks show stopping")
-	}
-	if r.Level >= 3 {
-		c.run("once job --every 24h -- true")
-		c.run("settings --history-age 2h")
-		c.run("auth role set deploys", "acquire locks under deploy")
-		c.run("auth grant add deploys team-a/")
-		c.run("auth quota set team-a/ --sessions 100")
-		c.run("auth identity block mallory")
-		c.run("auth credential create ann")
-		c.backup = filepath.Join(c.t.TempDir(), "backup")
-		c.run("snapshot save", c.backup)
-		reports = append(reports, "once status job", "settings", "auth role ls", "auth grant ls",
-			"auth quota ls", "auth identity ls", "auth credential ls", "audit")
-	}
-	c.reports = map[string][]any{}
-	for _, words := range reports {
-		c.reports[words] = c.run(words)
-	}
-}
-
-// breakLockOfRunningHolder leaves a holder that keeps its place, because it never confirms its stop.
-func (c *releasedCell) breakLockOfRunningHolder() {
-	lock, err := cluster.MustOpenSession(c.t, c.client).Lock(timeoutContext(c.t, time.Minute), "stopping")
-	must(c.t, err)
-	c.run("locks break stopping --reason test --token", fmt.Sprint(lock.Token()))
-	if report := string(toJSON(c.run("locks show stopping"))); !strings.Contains(report, `"stopping":[{`) {
-		c.t.Fatalf("the release reports the lock as %s, want a holder that is stopping", report)
-	}
-}
-
-// crashDuringWrites kills all nodes while a client writes to each cell, so that the logs can end with uncommitted entries.
-func crashDuringWrites(t *testing.T, c *cluster.Cluster, cells []*releasedCell) {
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	defer stop()
 	for _, cell := range cells {
+		client := dialCell(t, c, cell.Name)
+		var acked atomic.Int64
 		writers.Go(func() {
-			for cluster.Put(ctx, cell.client, fmt.Sprint("written/", cell.acked.Load()), nil) == nil {
-				cell.acked.Add(1)
+			for cluster.Put(ctx, client, fmt.Sprint("written/", acked.Load()), nil) == nil {
+				cell.Acked = acked.Add(1)
 			}
 		})
-	}
-	for _, cell := range cells {
-		waitFor(t, "20 writes to cell "+cell.name, func() bool { return cell.acked.Load() >= 20 })
+		waitFor(t, "20 writes to cell "+cell.Name, func() bool { return acked.Load() >= 20 })
 	}
 	must(t, c.KillAll())
+	return cells
 }
 
-func (c *releasedCell) checkAfterCrash() {
-	t := c.t
-	for words, want := range c.reports {
-		for _, d := range findDifferences("", want, c.withoutAddedRoles(c.run(words))) {
-			t.Errorf("in cell %s, the output of conch %s differs from the release: %s", c.name, words, d)
-		}
+func (cell *storedCell) fill(r *recording, c *cluster.Cluster) {
+	t, n2, client, flags := r.t, c.Nodes()[1], dialCell(r.t, c, cell.Name), "--cell "+cell.Name
+	if r.release.Level < 4 {
+		flags = ""
 	}
-	if now := readHistory(t, c.client); !reflect.DeepEqual(now, c.history) {
-		t.Errorf("the history of cell %s after the upgrade is %+v, want %+v", c.name, now, c.history)
+	run := func(words string, more ...string) { mustRun(t, r.program, n2, flags+" "+words, more...) }
+	session := openStoredSession(t, client)
+	held, err := session.Lock(timeoutContext(t, time.Minute), "held")
+	must(t, err)
+	cell.HeldSession, cell.HeldToken, cell.History = session.ID(), held.Token(), readHistoryAsJSON(t, client)
+	reports := []string{"locks ls", "elections ls", "kv get --prefix past/", "locks history past", "elections history past"}
+
+	if r.release.Level >= 7 {
+		// This holder keeps its place, because it never confirms its stop.
+		stopping, err := openStoredSession(t, client).Lock(timeoutContext(t, time.Minute), "stopping")
+		must(t, err)
+		run("locks break stopping --reason test --token", fmt.Sprint(stopping.Token()))
+		run("auth grant add on-call ann")
+		reports = append(reports, "locks show stopping")
+	}
+
+	if r.release.Level >= 3 {
+		run("once job --every 720h -- true")
+		run("settings --history-age 2h")
+		run("auth role set deploys", "acquire locks under deploy")
+		run("auth grant add deploys team-a/")
+		run("auth quota set team-a/ --sessions 100")
+		run("auth identity block mallory")
+		run("auth credential create ann")
+		cell.Backup = cell.Name + ".backup"
+		run("snapshot save", r.path(cell.Backup))
+		reports = append(reports, "jobs status job", "settings", "auth role ls", "auth grant ls",
+			"auth quota ls", "auth identity ls", "auth credential ls", "audit")
+	}
+	cell.Reports = recordReports(t, n2, flags, reports...)
+	if r.release.Level >= 7 {
+		cell.Reports.requireTexts(t, `"stopping":[{`)
+	}
+}
+
+// readHistoryAsJSON returns the result of readHistory in the form of a report.
+func readHistoryAsJSON(t *testing.T, client *sdk.Client) []any {
+	h := readHistory(t, client)
+	text := fmt.Sprintf(`{"locks": %s, "elections": %s, "keys": %s}`,
+		shiftTimes(string(toJSON(h.locks)), 0), shiftTimes(string(toJSON(h.elections)), 0), toJSON(h.keys))
+	return parseJSONLines([]byte(text))
+}
+
+// TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease restores the backups of each release, and starts today's binary on the
+// data directories of its three crashed nodes. Every cell must reach the newest feature level with all its data: permissions, jobs,
+// history, held locks and acknowledged writes.
+func TestCurrentBinaryOpensCrashedClusterAndBackupsOfEachRelease(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster on the data of each release")
+	t.Parallel()
+	forEachStoredRelease(t, "cluster", func(s *storedData, cells []*storedCell) {
+		if cells[0].Backup != "" {
+			checkRestore(s, cells)
+		}
+
+		t, c := s.t, s.newCluster(3)
+		(&multiCellCluster{Cluster: c, t: t}).startNodes(c.Nodes()[:2]...)
+		for _, cell := range cells {
+			awaitLevel(t, c, cell.Name, int(machine.Writable)) // A quorum is enough for the oldest level that nodes write.
+		}
+		startAll(t, c)
+		for _, cell := range cells {
+			cell.checkAfterCrash(s, c)
+		}
+	})
+}
+
+func (cell *storedCell) checkAfterCrash(s *storedData, c *cluster.Cluster) {
+	t, n2, client := s.t, c.Nodes()[1], awaitNewestLevel(s.t, c, cell.Name)
+	cell.Reports.moveJobsToPresent(t, client)
+	cell.checkReports(s, "after a crash", n2, cell.Reports.commands()...)
+	for _, d := range findDifferencesExcept(readPosition, "", cell.History, readHistoryAsJSON(t, client)) {
+		t.Errorf("the history of cell %s differs from the release: %s", cell.Name, d)
 	}
 	ctx := timeoutContext(t, time.Minute)
-	written, err := c.client.Range(ctx, sdk.Prefix("written/"), sdk.CountOnly())
+	written, err := client.Range(ctx, sdk.Prefix("written/"), sdk.CountOnly())
 	must(t, err)
-	if got, want := int64(written.Count), c.acked.Load(); got < want {
-		t.Errorf("cell %s has %d of the keys that were written before the crash, want all %d acknowledged keys", c.name, got, want)
+	if got := int64(written.Count); got < cell.Acked {
+		t.Errorf("cell %s has %d of the keys that were written before the crash, want all %d acknowledged keys", cell.Name, got, cell.Acked)
 	}
-	info, err := c.client.ShowLock(ctx, "held")
+	info, err := client.ShowLock(ctx, "held")
 	must(t, err)
-	if len(info.Holders) != 1 || info.Holders[0].Token != c.held.Token() {
-		t.Errorf("the holders in cell %s after the upgrade are %+v, want one with token %d", c.name, info.Holders, c.held.Token())
+	if len(info.Holders) != 1 || info.Holders[0].Token != cell.HeldToken {
+		t.Errorf("the holders in cell %s after the upgrade are %+v, want one with token %d", cell.Name, info.Holders, cell.HeldToken)
 	}
-	must(t, c.held.Unlock(ctx))
-	c.checkTokenRises(c.client)
-	if !c.isSingle {
-		checkSameState(t, c.cluster, c.client)
+
+	// The holder's session continues with its next request.
+	holder := &scriptUser{t: t, endpoint: n2.Endpoint}
+	response := holder.postJSON("Release?cell="+cell.Name, `{"session": "%d", "sequence": 2, "name": "held", "token": "%d"}`,
+		cell.HeldSession, cell.HeldToken)
+	if holder.results[0].code != http.StatusOK {
+		t.Fatalf("the release of the lock in cell %s returned %v, want a success", cell.Name, response)
+	}
+	cell.checkTokenRises(t, client, "held")
+	if !cell.IsSingle {
+		checkSameState(t, c, client)
 	}
 }
 
-// withoutAddedRoles removes the built-in roles that the release lacks from a report.
-func (c *releasedCell) withoutAddedRoles(report []any) []any {
-	fields, _ := report[0].(map[string]any)
-	if roles, ok := fields["roles"].([]any); ok && c.level < 7 {
-		fields["roles"] = slices.DeleteFunc(roles, func(role any) bool {
-			name := role.(map[string]any)["name"]
-			return name == "monitor" || name == "on-call"
-		})
+func (cell *storedCell) checkReports(s *storedData, when string, n *cluster.Node, commands ...string) {
+	for _, words := range commands {
+		got := readReport(s.t, n, "--cell "+cell.Name+" "+words)
+		fields, _ := got[0].(map[string]any)
+		if roles, ok := fields["roles"].([]any); ok && s.release.Level < 7 { // Level 7 added two built-in roles.
+			fields["roles"] = slices.DeleteFunc(roles, func(role any) bool {
+				name := role.(map[string]any)["name"]
+				return name == "monitor" || name == "on-call"
+			})
+		}
+		want := cell.Reports.Output[words]
+		if fields, ok := want[0].(map[string]any); ok {
+			delete(fields, "usual_hold_ms") // Only recent holders count.
+		}
+		for _, d := range findDifferences("", want, got) {
+			s.t.Errorf("%s, the output of conch %s in cell %s differs from the release: %s", when, words, cell.Name, d)
+		}
 	}
-	return report
 }
 
-func (c *releasedCell) checkTokenRises(client *sdk.Client) {
-	c.t.Helper()
-	lock, err := cluster.MustOpenSession(c.t, client).Lock(timeoutContext(c.t, time.Minute), "next")
-	must(c.t, err)
-	if lock.Token() <= c.held.Token() {
-		c.t.Errorf("cell %s granted the token %d, want more than the release's token %d", c.name, lock.Token(), c.held.Token())
+func (cell *storedCell) checkTokenRises(t *testing.T, client *sdk.Client, name string) {
+	t.Helper()
+	session := cluster.MustOpenSession(t, client)
+	lock, err := session.Lock(timeoutContext(t, time.Minute), name)
+	must(t, err)
+	if lock.Token() <= cell.HeldToken {
+		t.Errorf("cell %s granted the token %d, want more than the release's token %d", cell.Name, lock.Token(), cell.HeldToken)
 	}
 }
 
 // checkRestore restores the backup of default on a new node, and creates the other cells from their backups.
-func checkRestore(t *testing.T, cells []*releasedCell) {
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
-	must(t, err)
-	closeAtCleanup(t, c)
+func checkRestore(s *storedData, cells []*storedCell) {
+	t, c := s.t, s.newCluster(1)
 	n := c.Nodes()[0]
-	mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", n.Data, cells[0].backup)
+	s.restore(n, cells[0].Backup)
 	startAll(t, c)
-	_, newest := coordinator.Levels()
+	for _, cell := range cells[1:] {
+		createCellFromBackup(t, n, cell.Name, s.path(cell.Backup))
+	}
 	for _, cell := range cells {
-		if cell.name != "default" {
-			mustRun(t, binary, n, "cells create "+cell.name+" --from", cell.backup)
-		}
-		awaitCellLevel(t, n, cell.name, newest, "")
-		for _, words := range []string{"kv get --prefix past/", "once status job", "auth role ls", "auth grant ls", "auth identity ls"} {
-			got := parseJSONLines([]byte(mustRun(t, binary, n, "-o json --cell "+cell.name+" "+words)))
-			for _, d := range findDifferences("", cell.reports[words], cell.withoutAddedRoles(got)) {
-				t.Errorf("after a restore of cell %s, the output of conch %s differs from the release: %s", cell.name, words, d)
-			}
-		}
-		cell.checkTokenRises(dialCell(t, c, cell.name))
+		client := awaitNewestLevel(t, c, cell.Name)
+		cell.checkReports(s, "after a restore", n, "kv get --prefix past/", "auth role ls", "auth grant ls", "auth identity ls")
+		cell.Reports.checkRestoredJob(t, n, "--cell "+cell.Name, "jobs status job")
+		cell.checkTokenRises(t, client, "next")
 	}
 }

@@ -1,3 +1,5 @@
+//go:build linux
+
 package e2e
 
 import (
@@ -19,8 +21,6 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/testenv"
 	"github.com/conch-lock/conch/testkit/tier"
@@ -30,108 +30,100 @@ import (
 // etcd and Consul.
 const frontendCell = "frontends"
 
-// TestCurrentBinaryServesFrontendDataWrittenByRelease has a release write data through every frontend into two cells. Today's binary
-// must return the same data through the same frontends, whether it starts from the log, from snapshots or from backups.
-func TestCurrentBinaryServesFrontendDataWrittenByRelease(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts and restores a node of each release")
-	t.Parallel()
-	for _, r := range released.All {
-		if r.Level >= 4 { // earlier releases have neither cells nor most of the frontends
-			t.Run(r.Commit, func(t *testing.T) {
-				releasedFrontendData(t, r)
-			})
-		}
-	}
+var allFrontendFlags = []string{"--consul-cell", "default", "--zookeeper-cell", frontendCell, "--redis-cell", frontendCell}
+
+// storedFrontendData is what a release has returned through its frontends.
+type storedFrontendData struct {
+	ConsulSession   string
+	Durable, Leased []frontendRead
 }
 
-func releasedFrontendData(t *testing.T, r released.Release) {
-	old, dir := r.NeedProgram(t), t.TempDir()
+// recordFrontendData writes data through every frontend into two cells. It stores a backup of each cell, and two data directories: log
+// has the data in its logs, and n1 has it in snapshots.
+func recordFrontendData(r *recording) any {
+	t, c := r.t, r.newCluster(1, allFrontendFlags...)
+	n, _ := startSingleNode(t, c)
 	cells := []string{"default", frontendCell}
-	c := frontendNode(t, old)
-	n := c.Nodes()[0]
-	startAll(t, c)
-	mustRun(t, old, n, "cells create "+frontendCell)
-	awaitCellLevel(t, n, frontendCell, r.Level, "")
+	mustRun(t, r.program, n, "cells create "+frontendCell)
+	awaitCellLevel(t, n, frontendCell, r.release.Level, "")
 	f := &frontends{t: t, node: n}
 	f.writeData()
-	durable, leased := f.readDurable(), f.readLeased()
+	expected := storedFrontendData{f.consulSession, f.readDurable(), f.readLeased()}
 	for _, cell := range cells {
-		mustRun(t, old, n, "--cell "+cell+" snapshot save", filepath.Join(dir, cell+".backup"))
+		mustRun(t, r.program, n, "--cell "+cell+" snapshot save", r.path(cell+".backup"))
 	}
 	must(t, n.Kill())
-	logOnly := filepath.Join(dir, "log")
-	must(t, os.RemoveAll(filepath.Join(n.Data, "local", "socket"))) // CopyFS cannot copy a socket
-	must(t, os.CopyFS(logOnly, os.DirFS(n.Data)))
+	must(t, copySparse(r.path("log"), os.DirFS(n.Data)))
 
 	startAll(t, c)
 	for _, cell := range cells {
 		forceSnapshot(t, c, cell)
 	}
 	must(t, n.Kill())
+	return expected
+}
 
-	// open starts today's binary on a data directory. The node keeps its addresses, which are part of the data.
-	_, newest := coordinator.Levels()
-	open := func(t *testing.T, data string) *frontends {
-		n.Binary, n.Data = binary, data
-		t.Cleanup(func() { must(t, n.Kill()) })
-		startAll(t, c)
-		return &frontends{t: t, node: n, consulSession: f.consulSession}
-	}
-	for _, source := range []struct{ name, data string }{{"snapshot", n.Data}, {"log", logOnly}} {
-		t.Run(source.name, func(t *testing.T) {
-			f := open(t, source.data)
-			awaitCellLevel(t, n, frontendCell, newest, "")
-			f.compareReads(durable, f.readDurable())
-			f.compareReads(leased, f.readLeased())
-			f.continueWork()
-
-			// The node serves the cell shortly before the status stops listing the node as starting.
-			waitForSuccess(t, "conch status --check", func() error {
-				args := []string{"status", "--check", "--cell", frontendCell, "--endpoints", n.Endpoint}
-				return runConch(timeoutContext(t, time.Minute), "", nil, args...).err()
-			})
-
-			// A cell from before level 5 lists client addresses until an operator turns that off. The note does not fail the check.
-			hasNote := func() bool {
-				return strings.Contains(mustRun(t, binary, n, "--cell "+frontendCell+" status --check"), "--zookeeper-addresses off")
-			}
-			if got, want := hasNote(), r.Level < 5; got != want {
-				t.Errorf("conch status --check has %s about --zookeeper-addresses, want %s",
-					choose(got, "a note", "no note"), choose(want, "a note", "no note"))
-			}
-			mustRun(t, binary, n, "--cell "+frontendCell+" settings --zookeeper-addresses off")
-			if hasNote() {
-				t.Error("conch status --check still suggests --zookeeper-addresses off after that was set, want no such note")
-			}
-		})
-	}
-	t.Run("backup", func(t *testing.T) {
-		data := filepath.Join(dir, "restored")
-		mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", data, filepath.Join(dir, "default.backup"))
-
-		if r == released.Newest() { // The restored directory must open in that release, so that a rollback remains possible.
-			n.Binary, n.Data = old, data
+// TestCurrentBinaryServesFrontendDataWrittenByRelease checks that today's binary returns the data of each release through the same
+// frontends, whether it starts from the log, from snapshots or from backups.
+func TestCurrentBinaryServesFrontendDataWrittenByRelease(t *testing.T) {
+	tier.Require(t, tier.CI, "starts and restores a node on the data of each release")
+	t.Parallel()
+	forEachStoredRelease(t, "frontends", func(s *storedData, want storedFrontendData) {
+		c := s.newCluster(1, allFrontendFlags...)
+		n := c.Nodes()[0]
+		open := func(t *testing.T, data string) *frontends {
+			n.Binary, n.Data = binary, s.path(data)
+			t.Cleanup(func() { must(t, n.Kill()) })
 			startAll(t, c)
-			must(t, n.Kill())
+			return &frontends{t: t, node: n, consulSession: want.ConsulSession}
+		}
+		for source, data := range map[string]string{"snapshot": "n1", "log": "log"} {
+			s.t.Run(source, func(t *testing.T) {
+				f := open(t, data)
+				awaitNewestLevel(t, c, frontendCell)
+				f.compareReads(want.Durable, f.readDurable())
+				f.compareReads(want.Leased, f.readLeased())
+				f.continueWork()
+				f.checkAddressNote(s.release.Level < 5)
+			})
 		}
 
-		f := open(t, data)
-		mustRun(t, binary, n, "cells create "+frontendCell+" --from", filepath.Join(dir, frontendCell+".backup"))
-		awaitCellLevel(t, n, frontendCell, newest, "")
-		f.compareReads(durable, f.readDurable())
+		s.restore(n, "default.backup")
+		s.t.Run("backup", func(t *testing.T) {
+			if s.isNewest() { // The restored directory must open in that release, so that a rollback remains possible.
+				n.Binary = s.release.NeedProgram(t)
+				startAll(t, c)
+				must(t, n.Kill())
+			}
+			f := open(t, "restored")
+			createCellFromBackup(t, n, frontendCell, s.path(frontendCell+".backup"))
+			awaitNewestLevel(t, c, frontendCell)
+			f.compareReads(want.Durable, f.readDurable())
+		})
 	})
 }
 
-// frontendNode prepares a cluster of one node with all frontends enabled.
-func frontendNode(t *testing.T, program string) *cluster.Cluster {
-	t.Helper()
-	c, err := cluster.New(cluster.Config{
-		Binary: program, Dir: t.TempDir(), Nodes: 1,
-		Args: []string{"--consul-cell", "default", "--zookeeper-cell", frontendCell, "--redis-cell", frontendCell},
-	})
-	must(t, err)
-	closeAtCleanup(t, c)
-	return c
+// checkAddressNote checks the note of conch status about a cell from before level 5, which lists client addresses until an operator turns
+// that off. The note does not fail the check.
+func (f *frontends) checkAddressNote(wantNote bool) {
+	t, n := f.t, f.node
+	// The node serves the cell shortly before the status stops listing the node as starting.
+	var status commandResult
+	readStatus := func() error {
+		status = runConch(timeoutContext(t, time.Minute), "", nil, "status", "--check", "--cell", frontendCell, "--endpoints", n.Endpoint)
+		return status.err()
+	}
+	const note = "--zookeeper-addresses off"
+	waitForSuccess(t, "conch status --check", readStatus)
+	if got := strings.Contains(status.out, note); got != wantNote {
+		t.Errorf("conch status --check has %s about --zookeeper-addresses, want %s",
+			choose(got, "a note", "no note"), choose(wantNote, "a note", "no note"))
+	}
+	mustRun(t, binary, n, "--cell "+frontendCell+" settings "+note)
+	waitForSuccess(t, "conch status --check", readStatus)
+	if strings.Contains(status.out, note) {
+		t.Error("conch status --check still suggests --zookeeper-addresses off after that was set, want no such note")
+	}
 }
 
 // forceSnapshot writes to a cell until its node has a snapshot that is newer than all earlier writes.
@@ -161,8 +153,8 @@ type frontends struct {
 
 // frontendRead is the response to a read, without the values that may change.
 type frontendRead struct {
-	request  string
-	response any
+	Request  string
+	Response any
 }
 
 const (
@@ -297,9 +289,9 @@ func (f *frontends) checkRead(request, response string, wants ...string) fronten
 func (f *frontends) compareReads(want, got []frontendRead) {
 	f.t.Helper()
 	for i, w := range want {
-		if !containsJSON(got[i].response, w.response) {
+		if !containsJSON(got[i].Response, w.Response) {
 			f.t.Errorf("%s: the response is %s, want all values of the release's response %s",
-				w.request, toJSON(got[i].response), toJSON(w.response))
+				w.Request, toJSON(got[i].Response), toJSON(w.Response))
 		}
 	}
 }
@@ -323,7 +315,7 @@ func containsJSON(got, want any) bool {
 // httpRequest sends a request that must get a status, and returns the body of the response.
 func (f *frontends) httpRequest(method, path, body string, status int) string {
 	f.t.Helper()
-	request, err := http.NewRequestWithContext(timeoutContext(f.t, 30*time.Second), method,
+	request, err := http.NewRequestWithContext(timeoutContext(f.t, testenv.Timeout), method,
 		"http://"+f.node.Endpoint+path, strings.NewReader(body))
 	must(f.t, err)
 	request.Close = true // the node is restarted between requests
@@ -371,6 +363,10 @@ func (f *frontends) dialZooKeeper() *zk.Conn {
 	f.t.Helper()
 	conn, _, err := zk.Connect([]string{f.node.Endpoint}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
 	must(f.t, err)
+	waitForSuccess(f.t, "a ZooKeeper session", func() error { // The client fails its requests after each failed attempt to connect.
+		_, _, err := conn.Exists("/")
+		return err
+	})
 	return conn
 }
 

@@ -1,91 +1,76 @@
+//go:build linux
+
 package e2e
 
 import (
-	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
-	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade has a release store a lock handle, a resized semaphore and a paused job in two
-// cells. They must keep their effect with today's binary, whether it starts from the data directory or from a backup of all cells.
-func TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts and restores a node of each release")
-	t.Parallel()
-	for _, r := range released.All {
-		if r.Level >= 5 {
-			t.Run(r.Commit, func(t *testing.T) {
-				releasedHandlesResizesAndPauses(t, r)
-			})
-		}
+// recordHandles stores a lock handle, a resized semaphore and a paused job in two cells, and a backup of all cells. It returns the
+// handles by cell.
+func recordHandles(r *recording) any {
+	n, u := startSingleNode(r.t, r.newCluster(1))
+	u.expectCode(0, "cells create billing")
+	awaitCellLevel(r.t, n, "billing", r.release.Level, "")
+	handles := map[string]string{}
+	for _, cell := range []string{"default", "billing"} {
+		in := "--cell " + cell + " "
+		handles[cell] = u.acquireHandle(in + "deploy --ttl " + storedTTL.String())
+		u.expectCode(0, in+"locks resize render 1")
+		u.expectCode(0, in+"once job --every 1s -- true")
+		u.expectCode(0, in+oldWords(r.program, "jobs pause job"))
 	}
+	u.expectCode(0, "snapshot save --all-cells", r.path("backup"))
+	must(r.t, n.Kill())
+	return handles
 }
 
-func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
-	old := r.NeedProgram(t)
-	c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir(), Nodes: 1})
-	must(t, err)
-	closeAtCleanup(t, c)
-	startAll(t, c)
-	n := c.Nodes()[0]
-	u := &scriptUser{t: t, program: old, endpoint: n.Endpoint}
-	expect := func(code int, words string, more ...string) {
-		t.Helper()
-		u.runCommand(words, more...)
-		if got := u.results[len(u.results)-1]; got.code != code {
-			t.Fatalf("conch %s exited with code %d, want %d: %v", words, got.code, code, got.output)
-		}
-	}
-	cells := []string{"default", "billing"}
-	expect(0, "cells create billing")
-	awaitCellLevel(t, n, "billing", r.Level, "")
-	handles := map[string]string{}
-	for _, cell := range cells {
-		in := "--cell " + cell + " "
-		handles[cell] = u.acquireHandle("deploy --ttl 30m " + in)
-		expect(0, in+"locks resize render 1")
-		expect(0, in+"once job --every 1s -- true")
-		expect(0, in+"once pause job")
-	}
-	backup := filepath.Join(t.TempDir(), "backup")
-	expect(0, "snapshot save --all-cells", backup)
-	must(t, n.Signal(syscall.SIGKILL))
-	_, err = n.Ended(timeoutContext(t, time.Minute))
-	must(t, err)
-
-	_, newest := coordinator.Levels()
-	checkSettings := func() {
-		t.Helper()
-		for _, cell := range cells {
-			in := "--cell " + cell + " "
-			awaitCellLevel(t, n, cell, newest, "")
-			expect(0, in+"once job --every 1s -- false") // a paused job does not run
-			expect(1, in+"locks show render")
-			if said := string(toJSON(u.results[len(u.results)-1].output)); !strings.Contains(said, "resized to a capacity of 1") {
-				t.Errorf("conch locks show render in cell %s printed %s, want it to contain \"resized to a capacity of 1\"", cell, said)
+// TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade checks that the data of recordHandles keeps its effect with today's binary,
+// whether it starts from the data directory or from the backup.
+func TestLockHandleSemaphoreCapacityAndJobPauseSurviveUpgrade(t *testing.T) {
+	tier.Require(t, tier.CI, "starts and restores a node on the data of each release")
+	t.Parallel()
+	forEachStoredRelease(t, "handles", func(s *storedData, handles map[string]string) {
+		t, c := s.t, s.newCluster(1)
+		n, u := startSingleNode(t, c)
+		checkSettings := func() {
+			t.Helper()
+			for cell := range handles {
+				in := "--cell " + cell + " "
+				awaitNewestLevel(t, c, cell)
+				u.expectCode(0, in+"once job --every 1s -- false") // a paused job does not run
+				if said := u.expectCode(1, in+"locks show render"); !strings.Contains(said, "resized to a capacity of 1") {
+					t.Errorf("conch locks show render in cell %s printed %s, want it to contain \"resized to a capacity of 1\"", cell, said)
+				}
 			}
 		}
-	}
-	n.Binary, u.program = binary, binary
-	startAll(t, c)
-	checkSettings()
-	for _, cell := range cells {
-		in := "--cell " + cell + " "
-		expect(75, in+"lock deploy --try -- true")
-		expect(0, in+"locks renew", handles[cell])
-		expect(0, in+"locks release", handles[cell])
-		expect(0, in+"lock deploy --try -- true")
-	}
+		checkSettings()
+		for cell, handle := range handles {
+			in := "--cell " + cell + " "
+			u.expectCode(75, in+"lock deploy --try -- true")
+			u.expectCode(0, in+"locks renew", handle)
+			u.expectCode(0, in+"locks release", handle)
+			u.expectCode(0, in+"lock deploy --try -- true")
+		}
 
-	must(t, n.Kill())
-	n.Data = filepath.Join(t.TempDir(), "restored")
-	mustRun(t, binary, n, "snapshot restore --name n1 --peer "+n.Peer+" --data-dir", n.Data, backup)
-	startAll(t, c)
-	checkSettings()
+		must(t, n.Kill())
+		s.restore(n, "backup")
+		startAll(t, c)
+		skipRestoreWait(t, n, "billing")
+		checkSettings()
+	})
+}
+
+// expectCode runs a command that must exit with a code, and returns its JSON output.
+func (u *scriptUser) expectCode(code int, words string, more ...string) string {
+	u.t.Helper()
+	u.runCommand(words, more...)
+	got := u.results[len(u.results)-1]
+	if got.code != code {
+		u.t.Fatalf("conch %s exited with code %d, want %d: %v", words, got.code, code, got.output)
+	}
+	return string(toJSON(got.output))
 }

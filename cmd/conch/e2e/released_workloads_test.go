@@ -16,44 +16,58 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade has the nodes, conch cron and the shard workers of a release store their
-// data. Today's binary must report the same data after a crash, and must then continue the work. The newest release is also rolled
-// back, and upgraded node by node.
-// A backup contains only the jobs, because zones belong to nodes and shards belong to sessions.
+// recordWorkloads stores what the nodes, conch cron and the shard workers of a release have written, and a backup.
+func recordWorkloads(r *recording) any {
+	w := newReleasedWorkloads(r.t, r.newCluster(3))
+	w.start(r.release, r.program)
+	mustRun(r.t, r.program, w.Nodes()[0], "snapshot save --all-cells", r.path("backup"))
+	must(r.t, w.KillAll())
+	return w.reports
+}
+
+// TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade checks that today's binary reports the data of recordWorkloads, and then
+// continues the work. A backup contains only the jobs, because zones belong to nodes and shards belong to sessions.
 func TestDeclaredJobsZonesAndShardGroupsOfReleaseSurviveUpgrade(t *testing.T) {
-	tier.Require(t, tier.CI, "upgrades a cluster of each release")
+	tier.Require(t, tier.CI, "starts a cluster on the data of each release")
 	t.Parallel()
-	for _, r := range released.Since("1.3.0") {
-		t.Run(r.Commit, func(t *testing.T) {
-			requireShell(t)
-			w := startReleasedWorkloads(t, r)
-			n1, backup := w.Nodes()[0], filepath.Join(w.dir, "backup")
-			mustRun(t, w.old, n1, "snapshot save --all-cells", backup)
+	requireShell(t)
+	forEachStoredRelease(t, "workloads", func(s *storedData, reports storedReports) {
+		t := s.t
+		restored := s.newCluster(1)
+		s.restore(restored.Nodes()[0], "backup")
+		n, _ := startSingleNode(t, restored)
+		for _, words := range jobReports[1:] {
+			reports.checkRestoredJob(t, n, "", words)
+		}
+		restored.Close()
 
-			w.restartWithoutLastNode(binary)
-			w.checkAll("after a crash and an upgrade", n1)
-			if r == released.Newest() {
-				w.checkRollbackAndRollingUpgrade()
-				w.checkWorkersShareShards()
-			}
-			w.checkJobsContinue()
+		w := newReleasedWorkloads(t, s.newCluster(3))
+		w.reports = reports
+		w.startWithoutLastNode(binary)
+		w.reports.moveJobsToPresent(t, w.dialCell("default"))
+		w.checkAll("after a crash and an upgrade", w.Nodes()[0])
+		w.checkJobsContinue()
+	})
+}
 
-			must(t, w.KillAll())
-			n1.Data = filepath.Join(t.TempDir(), "restored")
-			mustRun(t, binary, n1, "snapshot restore --name n1 --peer "+n1.Peer+" --data-dir", n1.Data, backup)
-			w.startNodes(n1)
-			reports := jobReports
-			if !slices.Contains(released.Since("1.4.0"), r) { // It records no end of the lost run, so the list blames the restore.
-				reports = reports[1:]
-			}
-			w.checkReports("after a restore", n1, reports)
-		})
-	}
+// TestShardWorkersOfNewestReleaseSurviveUpgradeAndRollback upgrades a crashed cluster, rolls it back, and upgrades it node by node. The
+// commands of the released workers must keep running, and workers of both versions must share the shards.
+func TestShardWorkersOfNewestReleaseSurviveUpgradeAndRollback(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts the nodes of a cluster")
+	t.Parallel()
+	requireShell(t)
+	w := newReleasedWorkloads(t, prepareCluster(t))
+	w.start(released.Newest(), released.Newest().NeedProgram(t))
+	must(t, w.KillAll())
+	w.startWithoutLastNode(binary)
+	w.checkAll("after a crash and an upgrade", w.Nodes()[0])
+	w.checkRollbackAndRollingUpgrade()
+	w.checkWorkersShareShards()
 }
 
 // These commands show the stored data.
 var (
-	jobReports   = []string{"once ls", "once status pending", "once status paused", "once status repeated", "once status overrun"}
+	jobReports   = []string{"jobs ls", "jobs status pending", "jobs status paused", "jobs status repeated", "jobs status overrun"}
 	shardReports = []string{"elections ls team/orders/", "locks show team/orders/workers", "elections history failing"}
 )
 
@@ -70,25 +84,39 @@ CONCH_TIMEOUT=1m
 // releasedWorkloads is a cluster in three zones, whose jobs and shard group were created by the processes of a release.
 type releasedWorkloads struct {
 	*zonedCluster
+	reports storedReports
+
+	// These fields are set by start.
 	old      string // the released binary
 	group    *shardGroup
 	workers  [2]*exec.Cmd
-	commands [4]shardCommand // by shard
-	reports  map[string]any  // what the release has printed, by command line
+	commands []shardCommand // by shard
 
-	listsReplicas bool // the release's conch cron lists itself, so its jobs warn when it has gone
+	listsReplicas bool
 }
 
-func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads {
-	old := r.NeedProgram(t)
-	c := prepareCluster(t)
-	w := &releasedWorkloads{old: old, group: newShardGroup(t, c), reports: map[string]any{}, listsReplicas: r.AtLeast("1.7.0")}
-	w.zonedCluster = &zonedCluster{
-		multiCellCluster: &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: append(w.group.env, "CONCH_TIMEOUT=2m")},
+// noReplicaAlert is in the reports of the releases whose conch cron lists itself.
+const noReplicaAlert = "has no live replica"
+
+func newReleasedWorkloads(t *testing.T, c *cluster.Cluster) *releasedWorkloads {
+	env := []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=2m", "CONCH_TTL=5m"}
+	w := &releasedWorkloads{zonedCluster: &zonedCluster{
+		multiCellCluster: &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: env},
 		zones:            map[string]string{"n1": "a", "n2": "b", "n3": "c"},
-	}
+	}}
 	for _, n := range c.Nodes() {
-		n.Binary, n.Env = old, []string{"CONCH_ZONE=" + w.zones[n.Name], "CONCH_LEADER_ZONE=b"}
+		n.Env = []string{"CONCH_ZONE=" + w.zones[n.Name], "CONCH_LEADER_ZONE=b"}
+	}
+	return w
+}
+
+// start runs the nodes, the jobs and the shard workers with the binary of a release, and keeps its reports.
+func (w *releasedWorkloads) start(r released.Release, old string) {
+	t, c := w.t, w.Cluster
+	w.old, w.group = old, newShardGroup(t, c)
+	w.listsReplicas = r.AtLeast("1.7.0")
+	for _, n := range c.Nodes() {
+		n.Binary = old
 	}
 	startAll(t, c)
 	waitForLevel(t, c, r.Level, "")
@@ -97,30 +125,22 @@ func startReleasedWorkloads(t *testing.T, r released.Release) *releasedWorkloads
 	w.recordFailures()
 
 	w.group.program = old
-	w.workers[0] = w.group.startWorker("a", 4, "--value", "a:80")
+	w.workers[0] = w.group.startWorker("a", 4, "--value", "a:80", "--ttl", storedTTL.String())
 	w.group.awaitOwners("a", "a", "a", "a")
-	w.workers[1] = w.group.startWorker("b", 4, "--value", "b:80")
+	w.workers[1] = w.group.startWorker("b", 4, "--value", "b:80", "--ttl", storedTTL.String())
 	w.group.awaitOwners("a", "a", "b", "b")
-	for shard := range w.commands {
-		w.commands[shard] = w.group.command(shard)
+	for shard := range 4 {
+		w.commands = append(w.commands, w.group.command(shard))
 	}
 
-	for _, words := range append(jobReports, shardReports...) {
-		w.reports[words] = w.readReport(old, c.Nodes()[0], words)
-	}
-	wanted := []string{`"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`}
+	w.reports = recordReports(t, c.Nodes()[0], "", slices.Concat(jobReports, shardReports)...)
+	w.reports.requireTexts(t, `"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`)
 	if r.AtLeast("1.4.0") {
-		wanted = append(wanted, `"cause":"signal"`, `"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`)
+		w.reports.requireTexts(t, `"cause":"signal"`, `"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`)
 	}
 	if w.listsReplicas {
-		wanted = append(wanted, "has no live replica")
+		w.reports.requireTexts(t, noReplicaAlert)
 	}
-	for _, want := range wanted {
-		if all := string(toJSON(w.reports)); !strings.Contains(all, want) {
-			t.Fatalf("the reports of the release lack %s, want every kind of data in them: %s", want, all)
-		}
-	}
-	return w
 }
 
 // declareJobs leaves a job that has never run, a paused job, and a job whose run has replaced a failure.
@@ -129,11 +149,11 @@ func (w *releasedWorkloads) declareJobs() {
 	crontab, repaired := filepath.Join(w.dir, "crontab"), filepath.Join(w.dir, "repaired")
 	must(t, os.WriteFile(crontab, []byte("REPAIRED="+repaired+"\n"+declaringCrontab), 0o600))
 	w.loadCrontab(w.old, 3)
-	mustRun(t, w.old, n, "once pause paused")
+	mustRun(t, w.old, n, oldWords(w.old, "jobs pause paused"))
 	u := &scriptUser{t: t, program: w.old, endpoint: n.Endpoint}
 	u.runCommand("cron --run repeated", crontab)
 	must(t, os.WriteFile(repaired, nil, 0o600))
-	mustRun(t, w.old, n, "cron --run repeated", crontab)
+	u.expectCode(0, "cron --run repeated", crontab)
 	w.loadCrontab(w.old, 3) // A run without a replica has removed the note that the job has had a listed replica.
 }
 
@@ -145,52 +165,39 @@ func (w *releasedWorkloads) recordFailures() {
 	u.runCommand("elect failing --once -- false")
 }
 
-// loadCrontab runs conch cron until the given number of jobs is declared. It leaves no listing, whose expiry would change the reports.
-func (w *releasedWorkloads) loadCrontab(program string, jobs int) {
+// loadCrontab runs conch cron until the given number of jobs is declared. It removes the replica's listings, whose expiry would change
+// the reports, and returns them.
+func (w *releasedWorkloads) loadCrontab(program string, jobs int) (listings map[string]string) {
 	replica := startCronOf(w.t, program, w.dir, fmt.Sprint("cron-", jobs), endpointsFlag(w.Cluster))
 	defer replica.killAll()
+	client := w.dialCell("default")
 	w.waitUntil(fmt.Sprint(jobs, " declared jobs"), func() bool {
-		return strings.Count(mustRun(w.t, program, w.Nodes()[0], "once ls -o json"), `"declared":`) == jobs
+		return strings.Count(mustRun(w.t, program, w.Nodes()[0], oldWords(program, "jobs ls -o json")), `"declared":`) == jobs
 	})
-	if !w.listsReplicas {
-		return
+	if program != binary && !w.listsReplicas {
+		return nil
 	}
-	client := dialCluster(w.t, w.Cluster)
 	w.waitUntil("the note of a listed replica in each job", func() bool {
-		return strings.Count(fmt.Sprint(readKeys(w.t, client, "once/")), `"listed":`) == jobs
+		listings = readKeys(w.t, client, "conch-replicas/")
+		return len(listings) > 0 && strings.Count(fmt.Sprint(readKeys(w.t, client, "once/")), `"listed":`) == jobs
 	})
 	replica.killAll()
 	mustRun(w.t, program, w.Nodes()[0], "kv del --prefix conch-replicas/")
+	return listings
 }
 
-// restartWithoutLastNode kills all nodes, and starts n1 and n2 with a binary. They can know the zone of n3 only from their disks.
-func (w *releasedWorkloads) restartWithoutLastNode(program string) {
-	must(w.t, w.KillAll())
+// startWithoutLastNode starts n1 and n2 with a binary. They can know the zone of n3 only from their disks.
+func (w *releasedWorkloads) startWithoutLastNode(program string) {
 	for _, n := range w.Nodes()[:2] {
 		n.Binary = program
 	}
 	w.startNodes(w.Nodes()[:2]...)
 }
 
-func (w *releasedWorkloads) readReport(program string, n *cluster.Node, words string) []any {
-	w.t.Helper()
-	return parseJSONLines([]byte(mustRun(w.t, program, n, "-o json "+words)))
-}
-
-// checkReports compares what a node and the command line of its version report with what the release has reported.
-func (w *releasedWorkloads) checkReports(when string, n *cluster.Node, reports []string) {
-	w.t.Helper()
-	for _, words := range reports {
-		for _, d := range findDifferencesExcept(readPosition, "", w.reports[words], w.readReport(n.Binary, n, words)) {
-			w.t.Errorf("%s, the output of conch %s differs from the release: %s", when, words, d)
-		}
-	}
-}
-
 // checkAll checks the jobs, shards and zones that a node reports, and that no shard's command was interrupted.
 func (w *releasedWorkloads) checkAll(when string, n *cluster.Node) {
 	w.t.Helper()
-	w.checkReports(when, n, append(jobReports, shardReports...))
+	w.reports.check(w.t, when, n, w.reports.commands()...)
 	members := w.statusFrom(n)
 	for name, want := range w.zones {
 		if got := members[name].Zone; got != want {
@@ -206,7 +213,8 @@ func (w *releasedWorkloads) checkAll(when string, n *cluster.Node) {
 
 // checkRollbackAndRollingUpgrade returns all nodes to the release, and upgrades them one by one.
 func (w *releasedWorkloads) checkRollbackAndRollingUpgrade() {
-	w.restartWithoutLastNode(w.old)
+	must(w.t, w.KillAll())
+	w.startWithoutLastNode(w.old)
 	w.checkAll("after a rollback", w.Nodes()[0])
 	startAll(w.t, w.Cluster)
 	for _, n := range w.Nodes() {
@@ -234,11 +242,13 @@ func (w *releasedWorkloads) checkWorkersShareShards() {
 
 // checkJobsContinue checks that today's conch cron keeps the declarations, and that only the job without a pause or a run is started.
 func (w *releasedWorkloads) checkJobsContinue() {
-	crontab := filepath.Join(w.dir, "crontab")
-	must(w.t, os.WriteFile(crontab, []byte(fileText(crontab)+"# conch: added\n@yearly true\n"), 0o600))
-	w.loadCrontab(binary, 4)
-	w.mustRun("once rm added")
-	w.checkReports("after the upgrade of conch cron", w.Nodes()[0], jobReports)
+	must(w.t, os.WriteFile(filepath.Join(w.dir, "crontab"), []byte(declaringCrontab+"# conch: added\n@yearly true\n"), 0o600))
+	listings := w.loadCrontab(binary, 4)
+	if !w.reports.contains(noReplicaAlert) { // The release knew no listings, so its jobs look the same only with a replica.
+		keepListings(w.t, w.dialCell("default"), listings)
+	}
+	w.mustRun("jobs rm added")
+	w.reports.check(w.t, "after the upgrade of conch cron", w.Nodes()[0], jobReports...)
 	for job, want := range map[string]string{"pending": "STARTED\n", "paused": "", "repeated": ""} {
 		if got := w.mustRun("once %s --cron @yearly --tz Europe/Rome -- echo STARTED", job); got != want {
 			w.t.Errorf("a call of the job %s printed %q, want %q", job, got, want)
