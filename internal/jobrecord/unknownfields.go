@@ -37,21 +37,16 @@ func (s *storedFailure) load() *Failure {
 
 // encode returns the JSON form of a record within the limits of Parse. Unknown fields must never keep a run from being recorded, so they
 // give way: first those of the earlier runs, and then all. lastRun is the index of the latest run.
+// Escapes can make the text several megabytes long, so encode tries again only if it has dropped something.
 func (r *storedRecord) encode(lastRun int) ([]byte, error) {
-	if value, err := r.marshalWithinLimits(); err == nil {
-		return value, nil
+	value, err := r.marshalWithinLimits()
+	if err != nil && dropUnknownFieldsOfRuns(r.Runs[:max(0, lastRun)]) > 0 {
+		value, err = r.marshalWithinLimits()
 	}
-	dropUnknownFieldsOfRuns(r.Runs[:max(0, lastRun)])
-	if value, err := r.marshalWithinLimits(); err == nil {
-		return value, nil
+	if err != nil && r.dropUnknownFields() > 0 {
+		value, err = r.marshalWithinLimits()
 	}
-	dropUnknownFieldsOfRuns(r.Runs)
-	r.Unknown = nil
-	r.Declared = changedCopy(r.Declared, func(d *declaration) { d.Unknown = nil })
-	r.Skipped = changedCopy(r.Skipped, func(k *skip) { k.Unknown = nil })
-	r.Rejected = changedCopy(r.Rejected, func(r *rejection) { r.Unknown = nil })
-	r.Withdrawn = changedCopy(r.Withdrawn, func(w *withdrawal) { w.Unknown = nil })
-	return r.marshalWithinLimits()
+	return value, err
 }
 
 func (r *storedRecord) marshalWithinLimits() ([]byte, error) {
@@ -62,13 +57,34 @@ func (r *storedRecord) marshalWithinLimits() ([]byte, error) {
 	return value, checkLimits(value)
 }
 
-func dropUnknownFieldsOfRuns(runs []storedRun) {
-	drop := func(f *storedFailure) { f.Unknown = nil }
+// dropUnknownFields drops all unknown fields, and returns how many objects had some.
+func (r *storedRecord) dropUnknownFields() int {
+	dropped := dropUnknownFieldsOfRuns(r.Runs) + drop(&r.Unknown)
+	r.Declared = changedCopy(r.Declared, func(d *declaration) { dropped += drop(&d.Unknown) })
+	r.Skipped = changedCopy(r.Skipped, func(k *skip) { dropped += drop(&k.Unknown) })
+	r.Rejected = changedCopy(r.Rejected, func(r *rejection) { dropped += drop(&r.Unknown) })
+	r.Withdrawn = changedCopy(r.Withdrawn, func(w *withdrawal) { dropped += drop(&w.Unknown) })
+	return dropped
+}
+
+// dropUnknownFieldsOfRuns returns how many objects had unknown fields.
+func dropUnknownFieldsOfRuns(runs []storedRun) (dropped int) {
+	dropFromFailure := func(f *storedFailure) { dropped += drop(&f.Unknown) }
 	for i := range runs {
 		run := &runs[i]
-		run.Unknown, run.Replaced, run.First = nil, changedCopy(run.Replaced, drop), changedCopy(run.First, drop)
-		dropUnknownFieldsOfRuns(run.Earlier)
+		run.Replaced, run.First = changedCopy(run.Replaced, dropFromFailure), changedCopy(run.First, dropFromFailure)
+		dropped += drop(&run.Unknown) + dropUnknownFieldsOfRuns(run.Earlier)
 	}
+	return dropped
+}
+
+// drop clears the unknown fields of one object. It returns 1 if the object had some, and 0 otherwise.
+func drop(fields *unknownFields) int {
+	if *fields == nil {
+		return 0
+	}
+	*fields = nil
+	return 1
 }
 
 // changedCopy returns a changed copy of an object that copies of a Record share, or nil if there is no object.
