@@ -155,3 +155,43 @@ func TestListingOfVersion170KeepsItsKeyAndFields(t *testing.T) {
 		t.Errorf("ParseListing = %+v, want %+v", got, want)
 	}
 }
+
+// The holder of a named crontab of version 1.8.0 wrote this record and this listing, while it had a standby.
+func TestNamedCrontabOfVersion180KeepsItsFieldsAndTheirMeaning(t *testing.T) {
+	r := parseReleasedRecord(t, "1.8.0")
+	if !IsInCrontab(&r) {
+		t.Error("IsInCrontab = false, want true for a job of a named crontab")
+	}
+	stored, err := os.ReadFile("testdata/listing-1.8.0.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const sinceMillis = 1799543552477
+	want := &Listing{
+		Host: "web1", PID: 5510, Started: time.Date(2027, time.January, 10, 1, 12, 32, 471e6, time.UTC),
+		Jobs: map[string]ListedLine{
+			"0a82":  {Hash: "6981", SinceMillis: sinceMillis, Position: "crontab:2"},
+			"named": {Hash: "6981", SinceMillis: sinceMillis, AllowsRun: true, Position: "crontab:4"},
+		},
+		NotesNeed: true, Crontab: &ListedLine{Hash: "6981", SinceMillis: sinceMillis}, HolderToken: 67024439446864,
+	}
+	listing := ParseListing(stored, 1)
+	if !reflect.DeepEqual(listing, want) {
+		t.Fatalf("ParseListing = %+v, want %+v", listing, want)
+	}
+	now := want.Started.Add(time.Minute)
+	summary, _ := Summarize(r)
+	_, summary.Coverage = FindReplicas([]*Listing{listing}, "team/web/named", now)
+	if !summary.LacksStandby(now) {
+		t.Error("LacksStandby = false, want true for a job that needs a standby and has one replica")
+	}
+}
+
+// A replica of version 1.8.0 lists a job in this way after an edit has removed the job's line.
+func TestRemovedJobInListingOfVersion180CountsAsRestart(t *testing.T) {
+	listing := ParseListing([]byte(`{"jobs":{},"removed":{"report":"2027-01-10T01:12:32Z"}}`), 1)
+	now := time.Date(2027, time.January, 10, 1, 12, 40, 0, time.UTC)
+	if _, coverage := FindReplicas([]*Listing{listing}, "report", now); coverage.IsEmpty {
+		t.Error("the job has no replica 8 s after its line was removed, want the replica to count as restarting")
+	}
+}

@@ -63,6 +63,7 @@ func runCompatScript(t *testing.T, client, server string) []recordedResult {
 	u.useVersion150Features()
 	u.useVersion160Features()
 	u.useVersion170Features()
+	u.useVersion180Features()
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")

@@ -21,7 +21,7 @@ func (u *scriptUser) useVersion0Features() {
 	u.runCommand("once job --every 24h --", "true")
 	u.runCommand("once job --every 24h --", "true")
 	u.runCommand("once job --every 24h -E 9 --", "true")
-	u.runCommand("once status job")
+	u.runCommand("jobs status job")
 	u.runCommand("locks top")
 	u.runCommand("locks keys")
 	u.runCommand("members ls")

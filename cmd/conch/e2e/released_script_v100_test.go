@@ -14,12 +14,12 @@ func (u *scriptUser) useVersion100Features() {
 	u.waitingHolder()
 	u.useVersion100Routes()
 
-	u.runCommand("once ls")
-	u.runCommand("once ls nothing")
+	u.runCommand("jobs ls")
+	u.runCommand("jobs ls nothing")
 	u.runCommand("once run job --", "true")
 	u.runCommand("once run job -- sh -c", "exit 4")
 	u.runCommand("once run unknown --", "true")
-	u.runCommand("once ls j")
+	u.runCommand("jobs ls j")
 	u.runCommand("status --check")
 
 	u.runCommand("auth quota set team-b/ --each --sessions 5 --locks 4")

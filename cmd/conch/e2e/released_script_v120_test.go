@@ -10,10 +10,10 @@ func (u *scriptUser) useVersion120Features() {
 	const schedule = "--cron @yearly --tz Europe/Rome --grace 2h"
 	u.runCommand("once yearly "+schedule+" --attempts 1 --keep-stderr -- sh -c", "echo broken >&2; exit 3")
 	u.runCommand("once yearly "+schedule+" --attempts 1 --join --", "true")
-	u.runCommand("once status yearly")
-	u.runCommand("once pause --prefix year")
-	u.runCommand("once resume --prefix year")
-	u.runCommand("once rm yearly")
+	u.runCommand("jobs status yearly")
+	u.runCommand("jobs pause --prefix year")
+	u.runCommand("jobs resume --prefix year")
+	u.runCommand("jobs rm yearly")
 
 	dir := u.t.TempDir()
 	crontab := filepath.Join(dir, "crontab")

@@ -57,7 +57,7 @@ var varyingPaths = regexp.MustCompile(
 		`deadline_?ms|earlier\[\d+\]\.duration_ms|` +
 		`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 		`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
-		`labels\.worker|\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
+		`\.position|labels\.worker|\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // readPosition matches the only values of a report that an upgrade may change. Stored tokens, sessions and times must be equal.
 var readPosition = regexp.MustCompile(`^\[\d+\]\.revision$`)
@@ -100,6 +100,9 @@ func findDifferencesExcept(varying *regexp.Regexp, at string, then, now any) (ou
 		if strings.HasSuffix(at, ".sql") {
 			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
 		}
+		if then == now {
+			return nil
+		}
 		if varying == varyingPaths && strings.HasSuffix(at, ".name") &&
 			sessionID.MatchString(fmt.Sprint(then)) && sessionID.MatchString(fmt.Sprint(now)) {
 			return nil
@@ -136,15 +139,16 @@ func toJSON(v any) []byte {
 }
 
 // uncoveredFields are the fields that the script cannot trigger. They need TLS, several nodes, little memory or disk, years of time,
-// clients of other systems, a failed health check, or a login provider. Some are not printed, but stored by conch jobs notify.
+// clients of other systems, a failed health check, a silent candidate, or a login provider. Some are not printed, but stored by
+// conch jobs notify.
 var uncoveredFields = []string{
-	"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
-	"certificate_expires", "certificates", "changed", "circle", "client", "client_connections", "client_id", "client_secret", "command",
-	"config_warnings", "data_dir", "dials_peers", "differs_index", "disagree", "doors", "drained", "ends", "ephemeral", "error",
-	"expired", "expiring", "exposed", "foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late", "leased",
-	"leaving", "level_waits", "longest_hold_ms", "looks", "member", "memory_warning", "moved", "no_replica", "other_administrators",
-	"own", "period_ms", "plain_text", "providers", "rejected", "round_trip_us", "sent_ms", "severe", "short_of_memory", "spare",
-	"success_ms", "too_large", "unfit", "unhealthy", "usual_ms",
+	"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_certificate", "by_identity",
+	"certificate_expires", "certificates", "changed", "circle", "client", "client_connections", "client_id", "client_secret",
+	"cluster_key", "config_warnings", "data_dir", "dials_peers", "differs_index", "disagree", "doors", "drained", "ends", "ephemeral",
+	"error", "expired", "expiring", "exposed", "foreign_acl", "hosted", "kept", "last_client", "last_client_at", "last_token", "late",
+	"leased", "leaving", "level_waits", "longest_hold_ms", "looks", "member", "memory_warning", "moved", "no_replica", "no_standby",
+	"other_administrators", "overdue_ms", "own", "period_ms", "plain_text", "providers", "rejected", "round_trip_us", "sent_ms", "severe",
+	"short_of_memory", "spare", "success_ms", "too_large", "unfit", "unhealthy", "usual_ms",
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an
