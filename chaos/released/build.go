@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
@@ -16,7 +15,7 @@ import (
 )
 
 // listCommandsVariable names the environment variable that makes a released binary print its commands and flags, and
-// exit. With this hook, all tests share one binary of each release.
+// exit. With this hook, all tests share one binary of the release.
 const listCommandsVariable = "LIST_CONCH_COMMANDS"
 
 const listCommandsHook = `package cli
@@ -59,12 +58,10 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	hook := listCommandsHook
-	if r.Level < 4 { // These releases do not export their commands.
-		hook = strings.Replace(hook, "New().Commands()", "New().root()", 1)
-	}
 	change := overlay.Source{
-		Added: map[string]string{"cmd/conch/cli/listcommands.go": hook, "cmd/conch/cli/commandlist/list.go": string(commandList)},
+		Added: map[string]string{
+			"cmd/conch/cli/listcommands.go": listCommandsHook, "cmd/conch/cli/commandlist/list.go": string(commandList),
+		},
 		Flags: buildFlags(module + "/..."),
 	}
 	key, err := json.Marshal(change)
@@ -75,11 +72,10 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 	return createOnce(path, func(fresh string) error { return overlay.Build(ctx, source, "./cmd/conch", fresh, change) })
 }
 
-// NeedProgram is like Program, for use in a test. It skips the test in the same cases as NeedSource and SkipInCIUnlessNewest.
+// NeedProgram is like Program, for use in a test. It skips the test in the same cases as NeedSource.
 func (r Release) NeedProgram(t testing.TB) (path string) {
 	t.Helper()
 	tier.Require(t, tier.CI, "it builds a released binary")
-	r.SkipInCIUnlessNewest(t)
 	path, err := r.Program(t.Context())
 	skipOrFail(t, err)
 	return path

@@ -1,12 +1,13 @@
-// Package released extracts Conch's releases from the repository's Git history, so that tests can check the current code for
-// compatibility with them.
+// Package released lists Conch's releases, and extracts the newest from the repository's Git history, so that tests can check the current
+// code for compatibility with them.
 //
-// [All] lists the releases. [Release.Source] and [Release.Program] provide a release's source and conch binary. [Machines] adds
-// all released state machines to a build of the current module, where package witness compares them. Sources and binaries are
-// cached in .cache. In a clone without history, the tests are skipped (see [Release.NeedSource]).
+// Only [Newest] is compiled. Interfaces are compared with that release, and only that release runs beside the current code.
+// [Release.Source] and [Release.Program] provide its source and conch binary, which are cached in .cache. [Machine] adds its state machine
+// to a build of the current module, where package witness compares it. The quick tier and a clone without history skip these tests (see
+// [Release.NeedSource]).
 //
-// Interfaces are compared with [Newest], and only that release runs beside the current code. Stored data and the state machine are
-// checked against all releases. The quick tier uses no release, and CI compiles only the latest (see [Release.SkipInCIUnlessNewest]).
+// The data of every release in [All] must keep opening. That data is recorded once and committed: data directories and backups in
+// cmd/conch/e2e/testdata/releases, and logs for package witness. README.md has the steps for a new release.
 //
 // This package's own tests check that the public contracts have only additions:
 //

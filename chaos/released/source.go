@@ -50,28 +50,8 @@ func Since(version string) []Release {
 // Version returns the release with a version. It panics if there is none.
 func Version(version string) Release { return Since(version)[0] }
 
-// AtLeast reports whether r is the release with a version, or a later release.
-func (r Release) AtLeast(version string) bool { return slices.Contains(Since(version), r) }
-
-// Levels returns each released feature level once, in ascending order.
-func Levels() (levels []int) {
-	for _, r := range All {
-		levels = append(levels, r.Level)
-	}
-	return slices.Compact(levels)
-}
-
 // Newest returns the latest release, the only one whose nodes, clients and programs must work with the current code.
 func Newest() Release { return All[len(All)-1] }
-
-// SkipInCIUnlessNewest leaves the test to the release tier, unless r is the latest release. [Release.NeedProgram]
-// calls it, so CI compiles only one release.
-func (r Release) SkipInCIUnlessNewest(t testing.TB) {
-	t.Helper()
-	if r != Newest() {
-		tier.Require(t, tier.Upgrades, "CI compares only with the latest release")
-	}
-}
 
 // String returns the release's commit.
 func (r Release) String() string { return r.Commit }
@@ -82,12 +62,9 @@ var ErrNoHistory = errors.New("the repository's history has no commit")
 // Source unpacks the released source and returns its directory, which the caller must not modify. The directory stays in the
 // repository's .cache. The Go build cache identifies packages by directory, so later builds take only a second.
 func (r Release) Source(ctx context.Context) (folder string, err error) {
-	root, err := findRepositoryRoot(ctx)
+	root, err := r.findRepository(ctx)
 	if err != nil {
 		return "", err
-	}
-	if exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", r.Commit+"^{commit}").Run() != nil {
-		return "", fmt.Errorf("%w %s", ErrNoHistory, r)
 	}
 	return createOnce(filepath.Join(root, ".cache", "released", r.Commit), func(unpacked string) error {
 		archive := unpacked + ".tar"
@@ -104,6 +81,18 @@ func (r Release) Source(ctx context.Context) (folder string, err error) {
 		}
 		return nil
 	})
+}
+
+// findRepository returns the root directory of the current Git repository, which must have the release's commit.
+func (r Release) findRepository(ctx context.Context) (string, error) {
+	root, err := findRepositoryRoot(ctx)
+	if err != nil {
+		return "", err
+	}
+	if exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", r.Commit+"^{commit}").Run() != nil {
+		return "", fmt.Errorf("%w %s", ErrNoHistory, r)
+	}
+	return root, nil
 }
 
 // createOnce returns a path in the cache, and calls create if the path does not exist. create writes to a temporary path, which is
@@ -157,6 +146,19 @@ func (r Release) NeedSource(t testing.TB) (folder string) {
 	folder, err := r.Source(t.Context())
 	skipOrFail(t, err)
 	return folder
+}
+
+// NeedFile returns one file of the released source, without unpacking the others. It skips the test in the same cases as NeedSource.
+func (r Release) NeedFile(t testing.TB, path string) (text string) {
+	t.Helper()
+	tier.Require(t, tier.CI, "it compares with a release")
+	root, err := r.findRepository(t.Context())
+	skipOrFail(t, err)
+	content, err := exec.CommandContext(t.Context(), "git", "-C", root, "show", r.Commit+":"+path).Output()
+	if err != nil {
+		t.Fatalf("read %s of release %s: %v", path, r, err)
+	}
+	return string(content)
 }
 
 func skipOrFail(t testing.TB, err error) {

@@ -12,26 +12,20 @@ import (
 	"testing"
 )
 
-// TestReleasedPackagesImportOnlyTheirOwnRelease checks that the packages of each release import each other at their overlay paths.
+// TestReleasedPackagesImportOnlyTheirOwnRelease checks that the released packages import each other at their overlay paths.
 func TestReleasedPackagesImportOnlyTheirOwnRelease(t *testing.T) {
-	added := NeedMachines(t, All).Added
-	for _, r := range All {
-		record := "record"
-		if r.AtLeast("1.7.0") {
-			record = "internal/record"
+	added := NeedMachine(t).Added
+	for _, name := range []string{"internal/record", "locks", "coordinator/store", "coordinator/machine"} {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
+			return filepath.ToSlash(filepath.Dir(file)) == releasedCodeDir+"/"+name
+		}) {
+			t.Errorf("the build overlay has no file of the package %s, want at least 1", name)
 		}
-		for _, name := range []string{record, "locks", "coordinator/store", "coordinator/machine"} {
-			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
-				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name
-			}) {
-				t.Errorf("release %s: the build overlay has no file of the package %s, want at least 1", r, name)
-			}
-		}
-		for name, text := range added {
-			rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), "")
-			if strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
-				t.Errorf("%s imports a Conch package from outside its release, want only Conch imports under %s", name, r.overlayDir())
-			}
+	}
+	for name, text := range added {
+		rest := strings.ReplaceAll(text, module+"/"+releasedCodeDir, "")
+		if strings.HasPrefix(name, releasedCodeDir) && strings.Contains(rest, `"`+module) {
+			t.Errorf("%s imports a Conch package from outside its release, want only Conch imports under %s", name, releasedCodeDir)
 		}
 	}
 }

@@ -59,10 +59,6 @@ func TestRetentionKeepsBackupsFromBeforeClusterDataLoss(t *testing.T) {
 func recordBackupSeries(r *recording) any {
 	f, _ := newSingleNodeCluster(r.t, r.program)
 	f.dir = r.dir
-	if r.release.Level == 4 {
-		f.saveTwoBackups(r.program, "--cell=default")
-		return "--cell=default"
-	}
 	f.saveTwoBackups(r.program, "--all-cells")
 	return "--all-cells"
 }

@@ -37,16 +37,10 @@ func recordCluster(r *recording) any {
 	startAll(t, c)
 	n2 := c.Nodes()[1]
 	cells := []*storedCell{{Name: "default"}, {Name: "team"}, {Name: "single", IsSingle: true}}
-	if r.release.Level < 4 {
-		cells = cells[:1]
-	} else {
-		mustRun(t, r.program, n2, "cells create team")
-		mustRun(t, r.program, n2, "cells create single --on n2")
-	}
+	mustRun(t, r.program, n2, "cells create team")
+	mustRun(t, r.program, n2, "cells create single --on n2")
 	for _, cell := range cells {
-		if r.release.Level > 2 {
-			awaitCellLevel(t, n2, cell.Name, r.release.Level, "")
-		}
+		awaitCellLevel(t, n2, cell.Name, r.release.Level, "")
 		cell.fill(r, c)
 	}
 
@@ -70,42 +64,31 @@ func recordCluster(r *recording) any {
 
 func (cell *storedCell) fill(r *recording, c *cluster.Cluster) {
 	t, n2, client, flags := r.t, c.Nodes()[1], dialCell(r.t, c, cell.Name), "--cell "+cell.Name
-	if r.release.Level < 4 {
-		flags = ""
-	}
 	run := func(words string, more ...string) { mustRun(t, r.program, n2, flags+" "+words, more...) }
 	session := openStoredSession(t, client)
 	held, err := session.Lock(timeoutContext(t, time.Minute), "held")
 	must(t, err)
 	cell.HeldSession, cell.HeldToken, cell.History = session.ID(), held.Token(), readHistoryAsJSON(t, client)
-	reports := []string{"locks ls", "elections ls", "kv get --prefix past/", "locks history past", "elections history past"}
 
-	if r.release.Level >= 7 {
-		// This holder keeps its place, because it never confirms its stop.
-		stopping, err := openStoredSession(t, client).Lock(timeoutContext(t, time.Minute), "stopping")
-		must(t, err)
-		run("locks break stopping --reason test --token", fmt.Sprint(stopping.Token()))
-		run("auth grant add on-call ann")
-		reports = append(reports, "locks show stopping")
-	}
+	// This holder keeps its place, because it never confirms its stop.
+	stopping, err := openStoredSession(t, client).Lock(timeoutContext(t, time.Minute), "stopping")
+	must(t, err)
+	run("locks break stopping --reason test --token", fmt.Sprint(stopping.Token()))
 
-	if r.release.Level >= 3 {
-		run("once job --every 720h -- true")
-		run("settings --history-age 2h")
-		run("auth role set deploys", "acquire locks under deploy")
-		run("auth grant add deploys team-a/")
-		run("auth quota set team-a/ --sessions 100")
-		run("auth identity block mallory")
-		run("auth credential create ann")
-		cell.Backup = cell.Name + ".backup"
-		run("snapshot save", r.path(cell.Backup))
-		reports = append(reports, "jobs status job", "settings", "auth role ls", "auth grant ls",
-			"auth quota ls", "auth identity ls", "auth credential ls", "audit")
-	}
-	cell.Reports = recordReports(t, n2, flags, reports...)
-	if r.release.Level >= 7 {
-		cell.Reports.requireTexts(t, `"stopping":[{`)
-	}
+	run("once job --every 720h -- true")
+	run("settings --history-age 2h")
+	run("auth role set deploys", "acquire locks under deploy")
+	run("auth grant add deploys team-a/")
+	run("auth grant add on-call ann")
+	run("auth quota set team-a/ --sessions 100")
+	run("auth identity block mallory")
+	run("auth credential create ann")
+	cell.Backup = cell.Name + ".backup"
+	run("snapshot save", r.path(cell.Backup))
+	cell.Reports = recordReports(t, n2, flags, "locks ls", "elections ls", "kv get --prefix past/", "locks history past",
+		"elections history past", "locks show stopping", "jobs status job", "settings", "auth role ls", "auth grant ls", "auth quota ls",
+		"auth identity ls", "auth credential ls", "audit")
+	cell.Reports.requireTexts(t, `"stopping":[{`)
 }
 
 // readHistoryAsJSON returns the result of readHistory in the form of a report.

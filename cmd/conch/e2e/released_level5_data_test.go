@@ -21,7 +21,7 @@ func recordHandles(r *recording) any {
 		handles[cell] = u.acquireHandle(in + "deploy --ttl " + storedTTL.String())
 		u.expectCode(0, in+"locks resize render 1")
 		u.expectCode(0, in+"once job --every 1s -- true")
-		u.expectCode(0, in+oldWords(r.program, "jobs pause job"))
+		u.expectCode(0, in+"jobs pause job")
 	}
 	u.expectCode(0, "snapshot save --all-cells", r.path("backup"))
 	must(r.t, n.Kill())

@@ -20,7 +20,7 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-var recordFlag = flag.String("record", "", "make TestRecordNewestRelease store the archive of the release with this commit")
+var shouldRecord = flag.Bool("record", false, "make TestRecordNewestRelease store the archive of the newest release")
 
 // recorders maps each scenario to the function that has a release write its data. The result is stored as expectedFile.
 var recorders = map[string]func(*recording) (expected any){
@@ -51,21 +51,9 @@ func TestRecordNewestRelease(t *testing.T) {
 	tier.Require(t, tier.Upgrades, "runs the newest release in every scenario")
 	requireShell(t)
 	r, dir := released.Newest(), t.TempDir()
-	for _, old := range released.All {
-		if old.Commit == *recordFlag {
-			r = old
-		}
-	}
-	program, err := r.Program(t.Context())
-	must(t, err)
+	program := r.NeedProgram(t)
 	t.Run("scenarios", func(t *testing.T) {
 		for scenario, record := range recorders {
-			if r.Level < map[string]int{"frontends": 4, "backups": 4, "handles": 5}[scenario] {
-				continue
-			}
-			if first := firstVersions[scenario]; first != "" && !r.AtLeast(first) {
-				continue
-			}
 			t.Run(scenario, func(t *testing.T) {
 				t.Parallel()
 				rec := &recording{&storedData{t: t, release: r, dir: t.TempDir()}, program}
@@ -74,7 +62,7 @@ func TestRecordNewestRelease(t *testing.T) {
 			})
 		}
 	})
-	if *recordFlag == "" || t.Failed() {
+	if !*shouldRecord || t.Failed() {
 		return
 	}
 	if _, err := os.Stat(archivePath(r)); err == nil {
@@ -118,19 +106,4 @@ func openStoredSession(t *testing.T, client *sdk.Client) *sdk.Session {
 	session, err := client.NewSession(timeoutContext(t, time.Minute), sdk.WithTTL(storedTTL))
 	must(t, err)
 	return session
-}
-
-var firstVersions = map[string]string{
-	"workloads": "1.3.0", "alerts": "1.5.0", "alert-details": "1.6.0", "warnings": "1.7.0", "init": "1.7.0",
-	"crontab": "1.8.0", "restored": "1.8.0",
-}
-
-// oldWords translates a command for the releases that lack conch jobs.
-func oldWords(program, words string) string {
-	for _, r := range released.All {
-		if strings.Contains(program, r.Commit) && !r.AtLeast("1.5.0") {
-			return strings.Replace(words, "jobs ", "once ", 1)
-		}
-	}
-	return words
 }

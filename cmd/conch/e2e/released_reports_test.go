@@ -39,7 +39,6 @@ func recordReports(t *testing.T, n *cluster.Node, flags string, commands ...stri
 // readReport runs a command with the binary of a node, and returns the JSON output with its times in UTC.
 func readReport(t *testing.T, n *cluster.Node, words string) []any {
 	t.Helper()
-	words = oldWords(n.Binary, words)
 	return parseJSONLines([]byte(shiftTimes(mustRun(t, n.Binary, n, "-o json "+words), 0)))
 }
 

@@ -19,7 +19,7 @@ import (
 // recordWorkloads stores what the nodes, conch cron and the shard workers of a release have written, and a backup.
 func recordWorkloads(r *recording) any {
 	w := newReleasedWorkloads(r.t, r.newCluster(3))
-	w.start(r.release, r.program)
+	w.start(r.program)
 	mustRun(r.t, r.program, w.Nodes()[0], "snapshot save --all-cells", r.path("backup"))
 	must(r.t, w.KillAll())
 	return w.reports
@@ -57,7 +57,7 @@ func TestShardWorkersOfNewestReleaseSurviveUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	requireShell(t)
 	w := newReleasedWorkloads(t, prepareCluster(t))
-	w.start(released.Newest(), released.Newest().NeedProgram(t))
+	w.start(released.Newest().NeedProgram(t))
 	must(t, w.KillAll())
 	w.startWithoutLastNode(binary)
 	w.checkAll("after a crash and an upgrade", w.Nodes()[0])
@@ -92,7 +92,6 @@ type releasedWorkloads struct {
 	workers  [2]*exec.Cmd
 	commands []shardCommand // by shard
 
-	listsReplicas bool
 }
 
 // noReplicaAlert is in the reports of the releases whose conch cron lists itself.
@@ -110,16 +109,15 @@ func newReleasedWorkloads(t *testing.T, c *cluster.Cluster) *releasedWorkloads {
 	return w
 }
 
-// start runs the nodes, the jobs and the shard workers with the binary of a release, and keeps its reports.
-func (w *releasedWorkloads) start(r released.Release, old string) {
+// start runs the nodes, the jobs and the shard workers with the binary of the newest release, and keeps its reports.
+func (w *releasedWorkloads) start(old string) {
 	t, c := w.t, w.Cluster
 	w.old, w.group = old, newShardGroup(t, c)
-	w.listsReplicas = r.AtLeast("1.7.0")
 	for _, n := range c.Nodes() {
 		n.Binary = old
 	}
 	startAll(t, c)
-	waitForLevel(t, c, r.Level, "")
+	waitForLevel(t, c, released.Newest().Level, "")
 	w.waitForStoredZones()
 	w.declareJobs()
 	w.recordFailures()
@@ -134,13 +132,8 @@ func (w *releasedWorkloads) start(r released.Release, old string) {
 	}
 
 	w.reports = recordReports(t, c.Nodes()[0], "", slices.Concat(jobReports, shardReports)...)
-	w.reports.requireTexts(t, `"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`)
-	if r.AtLeast("1.4.0") {
-		w.reports.requireTexts(t, `"cause":"signal"`, `"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`)
-	}
-	if w.listsReplicas {
-		w.reports.requireTexts(t, noReplicaAlert)
-	}
+	w.reports.requireTexts(t, `"declared"`, `"Europe/Rome"`, `"pause"`, `"replaced"`, "broken", `"team/orders/3"`, `"cause":"signal"`,
+		`"cause":"time_limit"`, `"duration_ms"`, `"reason":"failed: exit code 1"`, noReplicaAlert)
 }
 
 // declareJobs leaves a job that has never run, a paused job, and a job whose run has replaced a failure.
@@ -149,7 +142,7 @@ func (w *releasedWorkloads) declareJobs() {
 	crontab, repaired := filepath.Join(w.dir, "crontab"), filepath.Join(w.dir, "repaired")
 	must(t, os.WriteFile(crontab, []byte("REPAIRED="+repaired+"\n"+declaringCrontab), 0o600))
 	w.loadCrontab(w.old, 3)
-	mustRun(t, w.old, n, oldWords(w.old, "jobs pause paused"))
+	mustRun(t, w.old, n, "jobs pause paused")
 	u := &scriptUser{t: t, program: w.old, endpoint: n.Endpoint}
 	u.runCommand("cron --run repeated", crontab)
 	must(t, os.WriteFile(repaired, nil, 0o600))
@@ -172,11 +165,8 @@ func (w *releasedWorkloads) loadCrontab(program string, jobs int) (listings map[
 	defer replica.killAll()
 	client := w.dialCell("default")
 	w.waitUntil(fmt.Sprint(jobs, " declared jobs"), func() bool {
-		return strings.Count(mustRun(w.t, program, w.Nodes()[0], oldWords(program, "jobs ls -o json")), `"declared":`) == jobs
+		return strings.Count(mustRun(w.t, program, w.Nodes()[0], "jobs ls -o json"), `"declared":`) == jobs
 	})
-	if program != binary && !w.listsReplicas {
-		return nil
-	}
 	w.waitUntil("the note of a listed replica in each job", func() bool {
 		listings = readKeys(w.t, client, "conch-replicas/")
 		return len(listings) > 0 && strings.Count(fmt.Sprint(readKeys(w.t, client, "once/")), `"listed":`) == jobs

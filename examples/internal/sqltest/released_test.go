@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,57 +16,59 @@ import (
 // releasedFenceScript returns the file that a released conch fence sql prints. Reading the file saves the build of the release.
 func releasedFenceScript(t testing.TB, r released.Release) string {
 	t.Helper()
-	script, err := os.ReadFile(filepath.Join(r.NeedSource(t), "cmd", "conch", "cli", "locking", "fence.sql"))
-	requireNoError(t, err)
-	return string(script)
+	return r.NeedFile(t, "cmd/conch/cli/locking/fence.sql")
 }
 
-// TestReleasedFenceSchemaSurvivesUpgradeAndRollback sets up databases with the script of a released conch fence sql. They must work
+// TestReleasedFenceSchemaSurvivesUpgradeAndRollback sets up databases with the script of each released conch fence sql. They must work
 // with today's sdk/fence, with today's script on top, and after a return to the newest release's script. The protection and the
 // token must survive each change.
 func TestReleasedFenceSchemaSurvivesUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
-	for _, r := range released.Since("1.2.0") {
-		t.Run(r.Commit, func(t *testing.T) {
-			r.SkipInCIUnlessNewest(t)
-			script := releasedFenceScript(t, r)
-			installReleased := func(t *testing.T, db *sql.DB) { execAll(t, db, script) }
-			for name, change := range map[string]func(*testing.T, *sql.DB){
-				"unchanged": func(*testing.T, *sql.DB) {},
-				"upgraded":  server.installFence,
-				"rolled back": func(t *testing.T, db *sql.DB) {
-					server.installFence(t, db)
-					installReleased(t, db)
-				},
-			} {
-				if name == "rolled back" && r != released.Newest() {
-					continue
-				}
-				t.Run(name, func(t *testing.T) {
-					traps := postgresTraps
-					if name == "rolled back" {
-						const basic = "only the newest token writes"
-						traps = map[string]string{basic: postgresTraps[basic]}
-					}
-					setUp := func(t *testing.T, db *sql.DB) {
-						installReleased(t, db)
-						protectOrders(t, db)
-						change(t, db)
-					}
-					runPostgresTraps(t, server, traps, setUp)
-					if r.AtLeast("1.3.0") {
-						t.Run("routines", func(t *testing.T) {
-							tier.Require(t, tier.SQL, "it creates a database for each script")
-							routines := maps.Clone(routineTraps)
-							if name != "upgraded" { // A released conch_fence_protect replaces the lock of a table.
-								delete(routines, "a table has one lock")
-							}
-							runPostgresTraps(t, server, routines, setUp)
-						})
-					}
-				})
+	var previous string
+	for _, r := range slices.Backward(released.Since("1.2.0")) {
+		script := releasedFenceScript(t, r)
+		if script != previous { // Several releases have the same script.
+			t.Run(r.Commit, func(t *testing.T) { checkReleasedFenceScript(t, server, r, script) })
+		}
+		previous = script
+	}
+}
+
+func checkReleasedFenceScript(t *testing.T, server *pgServer, r released.Release, script string) {
+	isNewest := r == released.Newest()
+	changes := map[string]func(*testing.T, *sql.DB){"unchanged": func(*testing.T, *sql.DB) {}, "upgraded": server.installFence}
+	if isNewest {
+		changes["rolled back"] = func(t *testing.T, db *sql.DB) {
+			server.installFence(t, db)
+			execAll(t, db, script)
+		}
+	}
+	for name, change := range changes {
+		t.Run(name, func(t *testing.T) {
+			setUp := func(t *testing.T, db *sql.DB) {
+				execAll(t, db, script)
+				protectOrders(t, db)
+				change(t, db)
 			}
+			traps := postgresTraps
+			// No change to Conch can alter an unchanged script, so the gate only shows that today's sdk/fence can call an older one.
+			if name == "rolled back" || (name == "unchanged" && !isNewest && !tier.Includes(tier.SQL)) {
+				const basic = "only the newest token writes"
+				traps = map[string]string{basic: postgresTraps[basic]}
+			}
+			runPostgresTraps(t, server, traps, setUp)
+			if r.Version == "1.2.0" { // This script lacks the other routines.
+				return
+			}
+			t.Run("routines", func(t *testing.T) {
+				tier.Require(t, tier.SQL, "it creates a database for each script")
+				routines := maps.Clone(routineTraps)
+				if name != "upgraded" && !isNewest { // Before 1.8.0, conch_fence_protect replaced the lock of a table.
+					delete(routines, "a table has one lock")
+				}
+				runPostgresTraps(t, server, routines, setUp)
+			})
 		})
 	}
 }
