@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 )
@@ -25,6 +26,9 @@ func DescribePeer(ask func(question []byte) ([]byte, error)) (view PeerView, err
 	var a probeResponse
 	if err := json.Unmarshal(text, &a); err != nil {
 		return view, fmt.Errorf("raftnode: cannot decode a peer's response: %w", err)
+	}
+	if len(a.Members) > 0 && len(a.MemberAddresses) == 0 { // An empty view would pass for a node without a group.
+		return view, errors.New("the node reports no addresses of its members: upgrade it to the previous release first")
 	}
 	view.Members = decodeMembers(a.MemberAddresses)
 	for _, digits := range a.PeerDirectories {
