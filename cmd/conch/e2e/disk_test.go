@@ -69,7 +69,11 @@ func TestClusterKeepsLocksAndRecoversWhenDisksFillUp(t *testing.T) {
 			t.Fatalf("a write with full disks returned %v, want no error, ErrOverloaded or ErrUnknownOutcome", err)
 		}
 	}
-	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout", "1s", endpointsFlag(c), "kv", "put", "k", "v")
+	var o commandResult
+	pollUntil(t.Context(), func() bool { // On a slow machine, the timeout can pass before a node responds.
+		o = runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout", "1s", endpointsFlag(c), "kv", "put", "k", "v")
+		return o.code == 0 || strings.Contains(o.errors, "no disk space is left on n")
+	})
 	if o.code == 0 || !strings.Contains(o.errors, "no disk space is left on n") {
 		t.Errorf("with full disks, conch kv put exited with code %d and printed %q, want a failure with %q",
 			o.code, o.errors, "no disk space is left on n")

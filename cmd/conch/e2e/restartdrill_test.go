@@ -261,8 +261,7 @@ func (d *restartDrill) restartNode(name string) {
 // checkLocks checks that every cell grants a lock now, and that its holder has kept the earlier lock.
 func (d *restartDrill) checkLocks() {
 	for _, h := range d.holders {
-		ctx, cancel := context.WithTimeout(d.t.Context(), 50*time.Second)
-		defer cancel()
+		ctx := timeoutContext(d.t, 50*time.Second)
 		granted, err := h.session.Lock(ctx, "new")
 		if err == nil {
 			err = granted.Unlock(ctx)

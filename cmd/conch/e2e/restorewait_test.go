@@ -23,7 +23,6 @@ type restoreDrill struct {
 }
 
 func newRestoreDrill(t *testing.T) restoreDrill {
-	tier.Require(t, tier.CI, "waits for old lock holders in real time")
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 3})
 	must(t, err)
@@ -72,6 +71,7 @@ func (d restoreDrill) wantWaitedSince(began time.Time) {
 }
 
 func TestRestoredNodeWaitsForOldHoldersAndWarnsOfMissingVoters(t *testing.T) {
+	tier.Require(t, tier.Storage, "its checks must end within the wait for old lock holders")
 	d := newRestoreDrill(t)
 	d.loseNodes()
 	must(t, os.RemoveAll(d.n1.Data))
@@ -118,6 +118,7 @@ func TestRestoredNodeWaitsForOldHoldersAndWarnsOfMissingVoters(t *testing.T) {
 }
 
 func TestJoiningNodesDoNotShortenWaitAfterRecovery(t *testing.T) {
+	tier.Require(t, tier.CI, "waits for old lock holders in real time")
 	d := newRestoreDrill(t)
 	d.loseNodes()
 	d.expect(0, "", "members", "recover", "--data-dir", d.n1.Data)
@@ -131,6 +132,7 @@ func TestJoiningNodesDoNotShortenWaitAfterRecovery(t *testing.T) {
 }
 
 func TestCellFromBackupAndRecoveredCellWaitForOldHolders(t *testing.T) {
+	tier.Require(t, tier.Storage, "its checks must end within the wait for old lock holders")
 	d := newRestoreDrill(t)
 	began := time.Now()
 	d.expect(0, "", "cells", "create", "copy", "--from", d.backup, "--from-cell", "default")

@@ -24,7 +24,26 @@ func (n secureNode) endpoint() string { return fmt.Sprint("127.0.0.2:", n.ports[
 // expectRemote is like expect, for a script with explicit endpoints and its own home directory.
 func (n secureNode) expectRemote(setting, script string, wantCode int, want string) {
 	n.t.Helper()
-	n.expect(setting, "export HOME=$PWD XDG_CONFIG_HOME= CONCH_ENDPOINTS="+n.endpoint()+"; "+script, wantCode, want)
+	n.expect(setting, n.asRemote(script), wantCode, want)
+}
+
+func (n secureNode) asRemote(script string) string {
+	return "export HOME=$PWD XDG_CONFIG_HOME= CONCH_ENDPOINTS=" + n.endpoint() + "; " + script
+}
+
+// awaitRemoteFailure repeats a script that must never succeed until it names the wanted cause. On a slow machine, a short timeout can
+// pass before the node responds.
+func (n secureNode) awaitRemoteFailure(setting, script, want string) {
+	n.t.Helper()
+	var code int
+	var output string
+	pollUntil(n.t.Context(), func() bool {
+		code, output = n.sh(setting, n.asRemote(script))
+		return code == 0 || strings.Contains(output, want)
+	})
+	if code == 0 || !strings.Contains(output, want) {
+		n.t.Errorf("%s ends with exit code %d and %q, want a failure with %q", script, code, output, want)
+	}
 }
 
 func TestClusterSecretAdministersEveryCellOverNetwork(t *testing.T) {
@@ -73,8 +92,8 @@ func TestOnlyCurrentClusterSecretIsAccepted(t *testing.T) {
 
 	n.expectRemote(withSecretFile, "conch auth grant ls", 0, "admin")
 	for _, command := range []string{"auth grant ls", "snapshot save --timeout 2s x.snapshot"} {
-		n.expectRemote("CONCH_SECRET="+previous+" next="+current, "! conch "+command, 0, "not this node's current secret")
-		n.expectRemote("CONCH_SECRET="+certificates.NewSecret(), "! conch --timeout 2s "+command, 0, clusterurl.ErrWrongSecret.Error())
+		n.awaitRemoteFailure("CONCH_SECRET="+previous+" next="+current, "conch "+command, "not this node's current secret")
+		n.awaitRemoteFailure("CONCH_SECRET="+certificates.NewSecret(), "conch --timeout 2s "+command, clusterurl.ErrWrongSecret.Error())
 	}
 }
 
