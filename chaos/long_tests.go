@@ -64,7 +64,7 @@ func runOverload(args []string) int {
 func runFailover(args []string) int {
 	f := runs.NewFlags("failover")
 	length := f.Duration("for", 10*time.Minute, "how long the longest test kills leaders")
-	tests := f.String("tests", "", "pattern of the tests to run (default all end-to-end tests)")
+	tests := f.String("tests", "", "pattern of the tests to run (default those of the gate and of the suite failover)")
 	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
 		dir, err := os.MkdirTemp("", "failover-")
 		if err != nil {

@@ -22,8 +22,8 @@ var (
 		"Reconfig":            noReconfig,
 		"GetSetACL":           "it sets an ACL of the scheme ip, which is refused",
 	}
-	// goTestsInCI lists the tests of the CI tier. The other tests belong to the suite third-party.
-	goTestsInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
+	// sampledGoTests lists the tests that the suite compat runs. The other tests belong to the suite third-party.
+	sampledGoTests = []string{"Lock", "Multi", "Auth", "ChildWatch"}
 )
 
 // portsPerTest covers the largest cluster of the suite: three servers with three ports each.
@@ -44,8 +44,8 @@ func TestGoZKIntegrationSuitePassesAgainstConch(t *testing.T) {
 			if reason := excludedGoTests[name]; reason != "" {
 				t.Skip("does not apply to Conch: " + reason)
 			}
-			if !slices.Contains(goTestsInCI, name) {
-				tier.Require(t, tier.ThirdParty, "CI runs a sample of the suite")
+			if !slices.Contains(sampledGoTests, name) {
+				tier.Require(t, tier.ThirdParty, "the suite compat runs only a sample")
 			}
 			t.Parallel()
 			ports := strings.Trim(fmt.Sprint(must[[]int](t)(cluster.FreePorts(portsPerTest))), "[]")

@@ -48,6 +48,7 @@ os.close(files.pop())  # glibc opens a library to end a thread
     ],
     ids=["gevent", "eventlet"],
 )
+@pytest.mark.full
 def test_on_lost_runs_if_the_first_call_came_from_a_thread_pool(name, library, setup):
     if not importlib.util.find_spec(library):
         pytest.skip(f"{library} is not installed")

@@ -54,11 +54,11 @@ func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 	runPytest(t, programs.Path(t, "python3-pytest"), "deadline and not full")
 }
 
-// TestPythonClientWorksWithFrameworks runs the longest tests of the Python client, and those that need Celery, FastAPI or gevent.
+// TestPythonClientWorksWithFrameworks runs the longest tests of the Python client, and those that need a framework.
 func TestPythonClientWorksWithFrameworks(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
-	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent"), "full")
+	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent", "eventlet"), "full")
 }
 
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the

@@ -19,8 +19,7 @@ func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
-// TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that its README names, with the newest
-// gevent and eventlet.
+// TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that its README names.
 func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs gevent and eventlet, and waits for locks to expire")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
