@@ -45,7 +45,7 @@ func withBuild(t tier.Tier, steps []step) []step {
 // buildJava builds the jar that the tests of all four clients run.
 var buildJava = prepare("java", "java-smoke")
 
-var demo = step{name: "demo", command: makeTargets("demo")}
+var demo = makeStep("demo", "demo")
 
 func quickSteps() []step {
 	return []step{
@@ -61,14 +61,14 @@ var racedInCI = []string{"coordinator", "coordinator/clientport", "raftnode/tran
 // ciSteps returns the steps of CI for the root module.
 func ciSteps() []step {
 	return []step{
-		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
-		compute("lint-go", "vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples"),
-		compute("lint-other", "lint-other", "page-types"),
-		compute("tidy", "check-tidy"),
 		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(racedInCI)), "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("race", "", racedInCI, "-race"),
 		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"), // These take too long.
+		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
+		makeStep("lint-go", "vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples"),
+		makeStep("lint-other", "lint-other", "page-types"),
+		makeStep("tidy", "check-tidy"),
 	}
 }
 
@@ -76,7 +76,7 @@ func ciSteps() []step {
 // guards the SQL routines and the chart.
 func smokeSteps() []step {
 	return []step{
-		compute("platforms", "build-platforms"),
+		makeStep("platforms", "build-platforms"),
 		goTest("compat", "chaos/compat", []string{"etcd"}, "-run=MutexAndLockServiceExcludeEachOther"),
 		goTest("examples", "examples", []string{"internal/sqltest"}, "-run=ReleasedFenceSchema|FenceFlagRunsCommand|S3Setup"),
 		goTest("go-guide", "examples", []string{"outbox"}),
@@ -94,15 +94,9 @@ func prepare(name string, targets ...string) step {
 	return step{name: name, command: makeTargets(targets...), exclusive: true}
 }
 
-// compute returns a step that only compiles or analyzes code.
-func compute(name string, targets ...string) step {
-	return onSpareCPU(step{name: name, command: makeTargets(targets...)})
-}
-
-// onSpareCPU gives a step only the CPU time that the other steps leave.
-func onSpareCPU(s step) step {
-	s.computes = true
-	return s
+// makeStep returns a step that runs targets of the Makefile.
+func makeStep(name string, targets ...string) step {
+	return step{name: name, command: makeTargets(targets...)}
 }
 
 // goTest returns a step that tests packages. Its timeout is for a hung test, and is generous for a busy machine.

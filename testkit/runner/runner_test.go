@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testcache"
 	"github.com/conch-lock/conch/testkit/tier"
 )
@@ -249,20 +248,6 @@ func TestSummaryListsTenSlowestTestsWithoutTheirPauses(t *testing.T) {
 	if got.String() != want {
 		t.Errorf("the summary lists:%s\nwant:%s", &got, want)
 	}
-}
-
-func TestOnlyComputingStepsGetLowestPriority(t *testing.T) {
-	const command = "echo $0 has $(ps -o nice= -p $$)"
-	programs.Require(t, "pgrep") // The same package has ps.
-	own, err := exec.Command("sh", "-c", command, "tests").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	progress, _, _ := runSteps(t, t.TempDir(), nil,
-		step{name: "linter", command: []string{"sh", "-c", command, "linter"}, computes: true},
-		step{name: "tests", command: []string{"sh", "-c", command, "tests"}},
-	)
-	requireContains(t, progress, "linter has 19\n", string(own))
 }
 
 // Two ordinary steps wait for each other, and the step of deadlines requires that both have ended.

@@ -27,7 +27,6 @@ type step struct {
 
 	exclusive bool   // no other step runs at the same time
 	idle      bool   // the step runs tests of deadlines, beside no other kind of step
-	computes  bool   // the step keeps no time, and gets only the CPU time that other steps leave
 	needsRoot bool   // with -user, the step runs as root, after the steps that do not
 	builds    string // the conch binary that the command writes, which later runs of go test then use
 }

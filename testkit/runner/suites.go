@@ -37,7 +37,7 @@ var listedSteps = map[tier.Tier][]step{
 	tier.Failover:   {buildJava},
 	tier.BadNode:    {buildJava},
 	tier.Commands: {
-		compute("platforms", "vet-platforms"),
+		makeStep("platforms", "vet-platforms"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 	},
 	tier.Nodes: {
@@ -64,12 +64,12 @@ var listedSteps = map[tier.Tier][]step{
 	tier.SQL: {
 		installCompatClients,
 		{name: "demo", command: makeTargets("demo-cut"), exclusive: true}, // Its workers have short TTLs.
-		compute("lint-go", "staticcheck", "NO_STATICCHECK=."),
+		makeStep("lint-go", "staticcheck", "NO_STATICCHECK=."),
 		goTest("examples", "examples", []string{"./..."}),
 	},
 	tier.WebUI: {goTest("web-ui", "coordinator/webui/browser", []string{"./..."})},
 	tier.Packaging: {
-		compute("lint-go", "vet", "MODULES=packaging"),
+		makeStep("lint-go", "vet", "MODULES=packaging"),
 		goTest("packaging", "packaging", []string{"./...", "-kubetest"}),
 	},
 }
