@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -53,6 +54,9 @@ func TestExits(t *testing.T) { os.Exit(3) }
 // runSteps runs steps in a directory with the given files, and returns the progress output and the summary.
 func runSteps(t *testing.T, root string, files map[string]string, steps ...step) (progress, summary string, passed bool) {
 	t.Helper()
+	for i := range steps {
+		steps[i].tier = cmp.Or(steps[i].tier, tier.Quick)
+	}
 	for name, text := range files {
 		name = filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
