@@ -145,15 +145,17 @@ type lossCase struct {
 func TestCommandThatLostItsLockIsKilledBeforeNextHolderStarts(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for commands to be killed")
 	c := startCluster(t, "--nodes", "1")
+	// A holder that cannot scan the process table in time confirms no stop, so its TTL must be shorter than the next holder's wait.
+	const flags = "--kill-after 1s --ttl 1m"
 	checkNextHolderRunsAlone(t, c, map[string]lossCase{
-		"broken": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
+		"broken": {"lock", flags, func(_ *holderProcess, lock lockJSON) {
 			c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
 		}},
-		"ended": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
+		"ended": {"lock", flags, func(_ *holderProcess, lock lockJSON) {
 			c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
 		}},
-		"pre-empted": {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {}},
-		"resigned": {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {
+		"pre-empted": {"elect", flags + " --once", func(*holderProcess, lockJSON) {}},
+		"resigned": {"elect", flags + " --once", func(*holderProcess, lockJSON) {
 			c.mustRun("elections", "resign", "resigned", "--reason", "test")
 		}},
 	})
