@@ -58,7 +58,8 @@ func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 func TestPythonClientWorksWithFrameworks(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
-	runPytest(t, installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent", "eventlet"), "full")
+	python := installFromPyPI(t, "pytest", "celery", "fastapi", "uvicorn", "gevent", "eventlet")
+	runPytest(t, python, "full", "--ignore=tests/test_runtimes.py") // TestPythonClientWorksUnderEveryDocumentedRuntime runs that file.
 }
 
 // TestPythonPackageInstallsFromGitAndInEditableMode installs the package from a git URL and in editable mode, and uses it outside the
