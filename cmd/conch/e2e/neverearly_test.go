@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
@@ -20,7 +22,10 @@ func TestLockOfCutOffHolderNeverPassesOnEarly(t *testing.T) {
 			t.Parallel()
 			c, ctx := startThreeNodes(t), timeoutContext(t, testenv.Timeout)
 			proxy := faultproxy.To(t, c.Endpoints()...)
-			holder, err := c.Dial(ctx, sdk.Config{Endpoints: []string{proxy.Address()}, DialTimeout: testenv.Timeout})
+			dialProxy := func(ctx context.Context, _ string) (net.Conn, error) { // The client also dials the leader that it discovers.
+				return new(net.Dialer).DialContext(ctx, "tcp", proxy.Address())
+			}
+			holder, err := c.Dial(ctx, sdk.Config{Dial: dialProxy, DialTimeout: testenv.Timeout})
 			must(t, err)
 			defer holder.Close()
 			rival, err := dialCluster(t, c).NewSession(ctx, sdk.WithTTL(10*time.Minute))
