@@ -51,7 +51,7 @@ func TestRandomSimulationsViolateNoInvariant(t *testing.T) {
 // TestLockLatencyStaysBoundedWithOneNodeDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a
 // lock while one node is down or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
 func TestLockLatencyStaysBoundedWithOneNodeDownOrSlow(t *testing.T) {
-	tier.Require(t, tier.CI, "simulates ten long runs")
+	tier.Require(t, tier.Storage, "simulates ten long runs")
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
 		r, err := Run(Config{Seed: s, Work: Degradation})

@@ -55,16 +55,11 @@ func quickSteps() []step {
 	}
 }
 
-// racedInCI lists the packages that CI tests with the race detector. Their tests run most of the concurrent code of a node.
-var racedInCI = []string{"coordinator", "coordinator/clientport", "raftnode/transport"}
-
 // ciSteps returns the steps of CI for the root module.
 func ciSteps() []step {
 	return []step{
-		goTest("unit", "", slices.Concat([]string{"./...", "-" + endToEnd}, excludePatterns(racedInCI)), "-p=3"),
+		goTest("unit", "", []string{"./...", "-" + endToEnd}, "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
-		goTest("race", "", racedInCI, "-race"),
-		goTest("race-sdk", "", []string{"sdk"}, "-race", "-skip=OptionPairs|TestBurst|TestManyClientsSpread"), // These take too long.
 		// One step runs both linters, because they compile the same test packages. The exceptions have large dependencies.
 		makeStep("lint-go", "vet", "staticcheck", "NO_VET=packaging", "NO_STATICCHECK=examples"),
 		makeStep("lint-other", "lint-other", "page-types"),
@@ -76,7 +71,6 @@ func ciSteps() []step {
 // guards the SQL routines and the chart.
 func smokeSteps() []step {
 	return []step{
-		makeStep("platforms", "build-platforms"),
 		goTest("compat", "chaos/compat", []string{"etcd"}, "-run=MutexAndLockServiceExcludeEachOther"),
 		goTest("examples", "examples", []string{"internal/sqltest"}, "-run=ReleasedFenceSchema|FenceFlagRunsCommand|S3Setup"),
 		goTest("go-guide", "examples", []string{"outbox"}),

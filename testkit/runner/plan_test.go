@@ -157,14 +157,14 @@ func TestGateAndSuitesFixTheirSeeds(t *testing.T) {
 }
 
 func TestSelectStepsKeepsPlanOrderAndRejectsUnknownStep(t *testing.T) {
-	steps, err := selectSteps(plannedSteps(tier.CI), []string{"race", "build"})
+	steps, err := selectSteps(plannedSteps(tier.CI), []string{"tidy", "build"})
 	if err != nil || len(steps) != 2 {
 		t.Fatalf("selectSteps returned %d steps and the error %v, want 2 steps and no error", len(steps), err)
 	}
-	if steps[0].name != "build" || steps[1].name != "race" {
-		t.Errorf("the selected steps are %s and %s, want build and race, in the order of the plan", steps[0].name, steps[1].name)
+	if steps[0].name != "build" || steps[1].name != "tidy" {
+		t.Errorf("the selected steps are %s and %s, want build and tidy, in the order of the plan", steps[0].name, steps[1].name)
 	}
-	if _, err := selectSteps(plannedSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
+	if _, err := selectSteps(plannedSteps(tier.Quick), []string{"tidy"}); err == nil || !strings.Contains(err.Error(), "unit") {
 		t.Errorf("selectSteps with an unknown step returned the error %v, want an error that lists the step \"unit\"", err)
 	}
 }

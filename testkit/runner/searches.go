@@ -49,7 +49,7 @@ var propertyTests = []string{
 	"raftnode", "raftnode/transport", "sessions",
 }
 
-// seedSteps returns some minutes of the tests that have fixed seeds in the gate.
+// seedSteps returns some minutes of the tests that otherwise have fixed seeds.
 func seedSteps(seed uint32) []step {
 	seeded := func(name, command string) step {
 		return step{name: name, command: strings.Fields(fmt.Sprintf(command, seed))}
@@ -57,7 +57,7 @@ func seedSteps(seed uint32) []step {
 	return []step{
 		buildJava,
 		goTest("properties", "", propertyTests),
-		goTest("procedures", "", []string{endToEnd}, "-run=TestProceduresInAnyOrder"),
+		goTest("procedures", "", []string{endToEnd}, "-run=TestProceduresInAnyOrderKeepURLsLocksAndPermissions"),
 		seeded("simulation", "go run ./chaos sim -seed %d -seeds 300"),
 		seeded("placement", "go test ./chaos/placementsim -from %d -seeds 2000"),
 		seeded("cron", "go test ./cmd/conch/crontab -run=MatchesLedger -from %d -seeds 300"),

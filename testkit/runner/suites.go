@@ -51,7 +51,7 @@ var listedSteps = map[tier.Tier][]step{
 	tier.Cells:    {buildJava},
 	tier.Upgrades: {buildJava},
 	tier.Race: {
-		goTest("race", "", slices.Concat([]string{"./..."}, excludePatterns(withoutRace), excludePatterns(racedInCI)), "-race", "-p=3"),
+		goTest("race", "", append([]string{"./..."}, excludePatterns(withoutRace)...), "-race", "-p=3"),
 		goTest("race-wal", "", []string{"raftnode/wal"}, "-race", "-run=Preallocation|TestOpenChecksLock|TestOpenLogIsLocked"),
 	},
 	tier.RealTime:   {goTest("real-time", "", []string{"coordinator", "frontend/..."}, "-p=3")},

@@ -100,7 +100,7 @@ func documentedSecrets(t *testing.T, old, next string) (contents []string) {
 }
 
 func TestClusterSecretCanBeRotatedUnderLoad(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts every node three times")
+	tier.Require(t, tier.Nodes, "restarts every node three times")
 	requireShell(t)
 	t.Parallel()
 	old := certificates.NewSecret()

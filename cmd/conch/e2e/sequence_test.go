@@ -94,7 +94,7 @@ func (s *sequence) note(format string, args ...any) {
 // TestProceduresInAnyOrderKeepURLsLocksAndPermissions runs the manual's procedures in a random order on one cluster, and checks its URLs,
 // lock holders, permissions and settings after each step. RAPID_SEED selects the order.
 func TestProceduresInAnyOrderKeepURLsLocksAndPermissions(t *testing.T) {
-	tier.Require(t, tier.CI, "restarts nodes some twenty times")
+	tier.Require(t, tier.Nodes, "restarts nodes some twenty times")
 	requireShell(t)
 	t.Parallel()
 	selected, err := strconv.ParseUint(cmp.Or(os.Getenv("RAPID_SEED"), "1"), 10, 64)
