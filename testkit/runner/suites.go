@@ -40,11 +40,10 @@ var listedSteps = map[tier.Tier][]step{
 		makeStep("platforms", "vet-platforms"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 	},
-	tier.Nodes: {
+	tier.Nodes: {buildJava},
+	tier.Storage: {
 		buildJava,
 		{name: "faults", command: strings.Fields(fixedFaults), exclusive: true, needsRoot: true},
-	},
-	tier.Storage: {
 		goTest("wal", "", []string{"raftnode/wal"}),
 		{name: "simulation", command: strings.Fields("go run ./chaos sim -seed 1 -seeds 100 -jobs 2")},
 	},
