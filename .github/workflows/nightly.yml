@@ -19,7 +19,8 @@ jobs:
           - suite NAME=frameworks
           - suite NAME=rules
           - suite NAME=failover
-          - suite NAME=bad-node
+          - suite NAME=bad-leader
+          - suite NAME=bad-follower
           - suite NAME=commands
           - suite NAME=jobs
           - suite NAME=nodes

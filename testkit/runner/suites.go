@@ -30,12 +30,13 @@ var installCompatClients = prepare("npm", "npm-tools", "compat-clients")
 
 // listedSteps has the steps of each suite that the source of the tests does not imply.
 var listedSteps = map[tier.Tier][]step{
-	tier.Clients:    {buildJava},
-	tier.Java:       {prepare("java", "java-all")},
-	tier.Frameworks: {buildJava},
-	tier.Rules:      {buildJava},
-	tier.Failover:   {buildJava},
-	tier.BadNode:    {buildJava},
+	tier.Clients:     {buildJava},
+	tier.Java:        {prepare("java", "java-all")},
+	tier.Frameworks:  {buildJava},
+	tier.Rules:       {buildJava},
+	tier.Failover:    {buildJava},
+	tier.BadLeader:   {buildJava},
+	tier.BadFollower: {buildJava},
 	tier.Commands: {
 		makeStep("platforms", "vet-platforms"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),

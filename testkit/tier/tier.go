@@ -39,7 +39,8 @@ const (
 	Frameworks         Tier = "frameworks"
 	Rules              Tier = "rules"
 	Failover           Tier = "failover"
-	BadNode            Tier = "bad-node"
+	BadLeader          Tier = "bad-leader"
+	BadFollower        Tier = "bad-follower"
 	Commands           Tier = "commands"
 	Jobs               Tier = "jobs"
 	Nodes              Tier = "nodes"
@@ -62,8 +63,8 @@ const (
 
 // Suites lists all suites.
 var Suites = []Tier{
-	Clients, Java, Frameworks, Rules, Failover, BadNode, Commands, Jobs, Nodes, Storage, Cells, Memory, Upgrades, Race, RealTime,
-	Compat, ThirdParty, SQL, WebUI, Packaging, Containers, Kubernetes, KubernetesFaults, KubernetesUpgrades,
+	Clients, Java, Frameworks, Rules, Failover, BadLeader, BadFollower, Commands, Jobs, Nodes, Storage, Cells, Memory, Upgrades,
+	Race, RealTime, Compat, ThirdParty, SQL, WebUI, Packaging, Containers, Kubernetes, KubernetesFaults, KubernetesUpgrades,
 }
 
 // Variable names the environment variable that selects a tier. The default is the quick tier.

@@ -17,7 +17,7 @@ import (
 )
 
 func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
-	tier.Require(t, tier.BadNode, "starts a cluster with two cells")
+	tier.Require(t, tier.Storage, "starts a cluster with two cells")
 	testenv.RequireSpareCPU(t, "the backup must find a good node within its timeout")
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
 	c := startFaultyCluster(t, badNodeRow{fault: emptied})
@@ -35,7 +35,7 @@ func TestBackupWithStaleFlagSkipsNodeThatLostItsData(t *testing.T) {
 }
 
 func TestBackupSucceedsWithCredentialUnknownToPartitionedNode(t *testing.T) {
-	tier.Require(t, tier.BadNode, "starts a cluster with two cells")
+	tier.Require(t, tier.Storage, "starts a cluster with two cells")
 	testenv.RequireSpareCPU(t, "the backup must find a good node within its timeout")
 	c := startFaultyCluster(t, badNodeRow{})
 	dir := t.TempDir()

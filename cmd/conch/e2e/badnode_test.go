@@ -17,20 +17,28 @@ import (
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
-// TestClientsKeepWorkingWithOneFaultyNode checks that no call with default settings fails, and no holder loses its lock, because one
-// node of three is bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows
-// run again with TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
-func TestClientsKeepWorkingWithOneFaultyNode(t *testing.T) {
-	tier.Require(t, tier.BadNode, "starts a cluster and some 50 processes for each fault")
+func TestClientsKeepWorkingWithFaultyLeader(t *testing.T) {
+	tier.Require(t, tier.BadLeader, "starts a cluster and some 100 processes for each fault")
 	testenv.RequireIdle(t, "the callers have default timeouts and TTLs")
+	runBadNodeRows(t, "leader")
+}
+
+func TestClientsKeepWorkingWithFaultyFollower(t *testing.T) {
+	tier.Require(t, tier.BadFollower, "starts a cluster and some 100 processes for each fault")
+	testenv.RequireIdle(t, "the callers have default timeouts and TTLs")
+	runBadNodeRows(t, "follower")
+}
+
+// runBadNodeRows checks that no call with default settings fails, and no holder loses its lock, because one node of three is bad. It
+// combines every fault of a node in the given role with every form of endpoints and every caller. Some rows run again with TLS and
+// authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
+func runBadNodeRows(t *testing.T, role string) {
 	for _, fault := range nodeFaults {
-		for _, role := range []string{"leader", "follower"} {
-			name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}
-			t.Run(name, row.run)
-			if slices.Contains(secureBadNodeRows, name) {
-				name, row.secure = name+" secure", true
-				t.Run(name, row.run)
-			}
+		name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}
+		t.Run(name, row.run)
+		if slices.Contains(secureBadNodeRows, name) {
+			row.secure = true
+			t.Run(name+" secure", row.run)
 		}
 	}
 }
