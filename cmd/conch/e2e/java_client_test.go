@@ -40,7 +40,7 @@ func includesJava(t *testing.T) bool {
 
 // TestJavaClientWorksWithReleasedNodes runs the JUnit tests of the client with the binary of the newest release.
 func TestJavaClientWorksWithReleasedNodes(t *testing.T) {
-	tier.Require(t, tier.Java, "runs the tests of the Java client again")
+	tier.Require(t, tier.Upgrades, "runs the tests of the Java client again")
 	testenv.RequireIdle(t, "the JUnit tests have short TTLs")
 	requireJava(t)
 	program := released.Newest().NeedProgram(t)
