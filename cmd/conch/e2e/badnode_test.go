@@ -78,14 +78,21 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	runNewCallers(t, c, "late", withJava)
 }
 
-// maxConcurrentCallers keeps the start of the callers from using up their timeouts.
-const maxConcurrentCallers = 12
+// These limits keep the start of the callers from using up their timeouts. A JVM needs a core for a second or two to start TLS.
+const (
+	maxConcurrentCallers    = 12
+	maxConcurrentSecureJVMs = 2
+)
 
 func runNewCallers(t *testing.T, c *faultyCluster, wave string, withJava bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	slots := make(chan struct{}, maxConcurrentCallers)
+	sharedSlots, jvmSlots := make(chan struct{}, maxConcurrentCallers), make(chan struct{}, maxConcurrentSecureJVMs)
 	for _, caller := range newCallers(withJava) {
+		slots := sharedSlots
+		if c.caFile != "" && strings.HasPrefix(caller.name, "java ") {
+			slots = jvmSlots
+		}
 		for _, form := range c.forms() {
 			name := wave + "/" + form.name + "/" + caller.name
 			slots <- struct{}{}
