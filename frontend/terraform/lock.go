@@ -198,47 +198,6 @@ func (c *stateRequest) releaseLock(ctx context.Context, h *lockHolder) *api.Erro
 	return e
 }
 
-// unlock releases the lock, or returns its holder if the holder has a different ID. A normal unlock repeats the lock info from
-// LOCK. force-unlock sends only an ID or nothing, and breaks the lock by force, which the audit log records. Both also end the wait for
-// a run that has lost its lock.
-func (c *stateRequest) unlock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
-	h, e := c.currentHolder(ctx)
-	switch {
-	case e != nil || h == nil || h.token == 0:
-		return nil, e
-	case i.ID != "" && i.ID != h.info.ID:
-		return h, nil
-	}
-	if forced := i.ID == "" || (i.Operation == "" && h.info.Operation != ""); !forced && h.isTerraform {
-		// SESSION_NOT_FOUND means that another identity holds the lock
-		if e := c.releaseLock(ctx, h); e.GetCode() != api.Code_SESSION_NOT_FOUND {
-			return nil, e
-		}
-	}
-	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{
-		Name:       c.key,
-		ForceToken: h.token,
-		Reason:     "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes),
-	})
-	switch e.GetCode() {
-	case api.Code_OK:
-		if h.isTerraform && c.CloseSession(ctx, h.session).GetCode() == api.Code_SESSION_NOT_FOUND {
-			// Without permission to end the empty session, it remains until its TTL expires.
-			_, _ = frontend.Do[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{
-				Session: h.session, Reason: "its lock was broken by force-unlock",
-			})
-		}
-	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND: // the grant has ended meanwhile
-	case api.Code_PERMISSION_DENIED: // an identity needs no permission to release its own lock
-		if !h.isTerraform || c.releaseLock(ctx, h) != nil {
-			return nil, e
-		}
-	default:
-		return nil, e
-	}
-	return nil, nil
-}
-
 // withLock calls change with the fencing token of the state's lock. With an id, the run with that ID must hold the lock. Without
 // an id, the lock is acquired for this change alone, and withLock returns the holder if the lock is taken.
 func (c *stateRequest) withLock(ctx context.Context, id, operation string, change func(token uint64) *api.Error) (*lockHolder, *api.Error) {
