@@ -76,7 +76,7 @@ index (see conch snapshot verify).`,
   conch snapshot save s3://backups/conch/ --every 1h --keep 48
   conch snapshot save rescued.snapshot --data-dir /var/lib/conch
   conch snapshot save --cell billing billing.snapshot
-  conch snapshot save - | ssh backup 'cat > conch-$(date +%s).snapshot'`,
+  conch snapshot save - | ssh backup 'umask 077; cat > conch-$(date +%s).snapshot'`,
 		Args: app.ExactArgs("FILE"),
 	}
 	f := c.Flags()
