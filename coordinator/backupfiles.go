@@ -21,6 +21,10 @@ type (
 	RestoredCell = backup.RestoredCell
 	// AccessToken identifies an access token, without its secret.
 	AccessToken = backup.AccessToken
+	// BackupAccess is the access control of a backup.
+	BackupAccess = backup.Access
+	// LaterBackup describes the backup whose revocations a restored cell has kept.
+	LaterBackup = backup.LaterBackup
 	// FormerNode is a member of the cluster that a backup was taken from.
 	FormerNode = backup.FormerNode
 	// Survivor is the state of a stopped node whose cell has lost its quorum.

@@ -27,6 +27,8 @@ type Renewal struct {
 	// Administrator is a credential for the identity admin that replaces all other credentials, because the backup lacks later
 	// revocations. If it is nil, the existing credentials are kept.
 	Administrator *rbac.Credential
+	// Withdrawn has the revocations of a later backup; see [rbac.Table.WithdrawnIn].
+	Withdrawn []rbac.Change
 	// Blocked lists identities to block immediately, because they were blocked after the backup was taken.
 	Blocked []string
 	// Settings overrides the settings in the backup. Zero fields keep the backup's values.
@@ -117,7 +119,7 @@ func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
 // Amend applies only the Administrator, Blocked and Settings of r to the state of a backup, which a new cell renews later: see
 // [Machine.InitFromBackup]. After an error the state must not be used.
 func (m *Machine) Amend(r Renewal) error {
-	if r.Administrator == nil && len(r.Blocked) == 0 && r.Settings == (store.Settings{}) {
+	if r.Administrator == nil && len(r.Blocked)+len(r.Withdrawn) == 0 && r.Settings == (store.Settings{}) {
 		return nil
 	}
 	m.Begin()
@@ -132,8 +134,8 @@ func (m *Machine) Amend(r Renewal) error {
 	return nil
 }
 
-// applyRestoreOptions applies the Settings, Administrator and Blocked of r. It returns the reply of the first permission change
-// that failed.
+// applyRestoreOptions applies the Settings, Withdrawn, Administrator and Blocked of r. It returns the reply of the first permission
+// change that failed.
 func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 	if to, has := r.Settings, m.store.Settings(); to != (store.Settings{}) {
 		m.settings = store.Settings{
@@ -142,6 +144,10 @@ func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 			KeepMillis:    cmp.Or(to.KeepMillis, has.KeepMillis),
 		}
 		m.store.Configure(m.settings)
+	}
+	if len(r.Withdrawn) > 0 {
+		next, rows := m.rights.Withdraw(r.Withdrawn)
+		m.replaceRights(next, rows, nil)
 	}
 	if c := r.Administrator; c != nil {
 		p = m.replaceRights(m.rights.ResetAll(rbac.Moment{Now: int64(m.now), Millis: r.Millis}, c))

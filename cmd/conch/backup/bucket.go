@@ -110,6 +110,12 @@ func (b *Bucket) Open() (io.ReadCloser, error) { return b.open(b.urlOf(b.key)) }
 // OpenSeries returns the series of backups under the bucket's prefix, which retains the newest keep backups, or all if keep is 0.
 func (b *Bucket) OpenSeries(keep int) *Series { return &Series{store: b, keep: keep} }
 
+// Neighbors returns the series of the objects that have the same prefix as the bucket's object. The Bucket must have no further use.
+func (b *Bucket) Neighbors() *Series {
+	b.key = b.key[:strings.LastIndex(b.key, "/")+1]
+	return b.OpenSeries(0)
+}
+
 // Close implements [store].
 func (b *Bucket) Close() error { return nil }
 

@@ -113,7 +113,7 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 		})
 	}
 	steps = append(steps, credentialSteps(coordinator.RestoredCell{
-		Name: coordinator.DefaultCell, Authenticates: r.Judges, AccessTokens: r.AccessTokens,
+		Name: coordinator.DefaultCell, Authenticates: r.Judges, AccessTokens: r.AccessTokens, LaterBackup: r.LaterBackup,
 	}, cfg)...)
 	for _, c := range r.RestoredCells {
 		if cfg.Administrator != nil && c.Authenticates {
@@ -145,19 +145,26 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 	if c.Name != coordinator.DefaultCell {
 		conch, in = shellcmd.Format("conch --cell=%s", c.Name), " in cell "+c.Name
 	}
+	newest := "the backup"
+	if later := c.LaterBackup; later != nil {
+		newest = "the backup " + Escape(later.File)
+		if len(later.Withdrawn) > 0 {
+			steps = append(steps, withdrawnStep(in, later))
+		}
+	}
 	if c.Authenticates {
 		step := []string{
-			"Identities that were blocked" + in + " after the backup, such as those of client certificates, are accepted again.",
+			"Identities that were blocked" + in + " after " + newest + ", such as those of client certificates, are accepted again.",
 			"Block them with " + conch + " auth identity block NAME, or restore with --block NAME to reject them from the start.",
 		}
 		if cfg.Administrator == nil {
 			step = append(step,
-				"Credentials that were revoked after the backup are valid again, unless you restore with --revoke-credentials FILE.")
+				"Credentials that were revoked after that backup are valid again, unless you restore with --revoke-credentials FILE.")
 		}
 		steps = append(steps, step)
 	}
 	if list := c.AccessTokens; len(list) > 0 {
-		step := []string{"These access tokens are valid" + in + ". Revoke any that you had revoked after the backup:"}
+		step := []string{"These access tokens are valid" + in + ". Revoke any that you had revoked after " + newest + ":"}
 		for _, t := range list[:min(len(list), maxListedTokens)] {
 			step = append(step, conch+" "+shellcmd.Format("auth credential revoke %s", t.ID)+"   # "+Escape(t.Identity))
 		}
@@ -167,6 +174,18 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 		steps = append(steps, step)
 	}
 	return steps
+}
+
+// withdrawnStep lists what a restore has taken over from a later backup. in names the cell, or is empty.
+func withdrawnStep(in string, later *coordinator.LaterBackup) []string {
+	step := []string{
+		"The restore has kept these revocations" + in + " from the later backup " + Escape(later.File) + ".",
+		"If they are part of the damage, restore again with --ignore-later-backups.",
+	}
+	for _, change := range later.Withdrawn {
+		step = append(step, "- "+Escape(change))
+	}
+	return step
 }
 
 // RestoredCellWarnings returns the warnings of [Printer.Restored] for a cell that was created from a backup, as lines.

@@ -155,7 +155,7 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 	if err := writeBackup(s.machine, s.BackupInfo, &old); err != nil {
 		return Restored{}, err
 	}
-	dueJobs, err := s.resetForNewCell(cfg, true)
+	dueJobs, err := s.resetForNewCell(cfg, nil, true)
 	if err != nil {
 		return Restored{}, err
 	}

@@ -34,6 +34,8 @@ type RestoreConfig struct {
 	Administrator *accesstoken.Token
 	// Blocked lists identities that were blocked after the backup was taken, and that the new cell must reject.
 	Blocked []string
+	// FindLater, if not nil, returns the newest backup that continues a cell's backup, or nil. The new cell keeps its revocations.
+	FindLater func(*Backup) *Access
 	// Settings override the settings in the backup. A zero field keeps the backup's value.
 	Settings store.Settings
 }
@@ -78,6 +80,8 @@ type Restored struct {
 	Keys int `json:"keys"`
 	// AccessTokens lists the backup's access tokens that the new cell accepts. Some may have been revoked after the backup.
 	AccessTokens []AccessToken `json:"access_tokens,omitempty"`
+	// LaterBackup is the backup whose revocations the new cell has kept, or nil.
+	LaterBackup *LaterBackup `json:"later_backup,omitempty"`
 	// Judges is true if the new cell authorizes requests. Identities may have been blocked after the backup.
 	Judges bool `json:"-"`
 	// RestoredCells lists the other cells that were restored. OmittedCells lists the old cluster's cells that were not restored.
@@ -135,7 +139,8 @@ func (b *Backup) RestoreCluster(cfg RestoreConfig, next func() (*Backup, error))
 func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (Restored, error) {
 	m := b.machine
 	cells := &cellRestore{cfg: cfg, oldDirectory: m.Directory()}
-	dueJobs, err := b.resetForNewCell(cfg, false)
+	withdrawn, later := cfg.withdrawnSince(b)
+	dueJobs, err := b.resetForNewCell(cfg, withdrawn, false)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -167,6 +172,7 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 		return Restored{}, err
 	}
 	r := describeRestored(m, cfg, dueJobs)
+	r.LaterBackup = later
 	if cfg.Administrator != nil {
 		r.AccessTokens = nil
 	}
@@ -176,12 +182,13 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 
 // resetForNewCell gives the state a new random identity, ends its sessions, and advances its counters. It returns the result of
 // recordUnknownRuns.
-func (b *Backup) resetForNewCell(cfg RestoreConfig, inPlace bool) (dueJobs []string, err error) {
+func (b *Backup) resetForNewCell(cfg RestoreConfig, withdrawn []rbac.Change, inPlace bool) (dueJobs []string, err error) {
 	var incarnation [8]byte
 	if _, err := crand.Read(incarnation[:]); err != nil {
 		return nil, fmt.Errorf("cannot generate a random id for the restored cluster: %w", err)
 	}
 	renewal := cfg.stateChanges()
+	renewal.Withdrawn = withdrawn
 	renewal.CellIncarnation, renewal.Above, renewal.InPlace = binary.LittleEndian.Uint64(incarnation[:])|1, cfg.Above, inPlace
 	dueJobs, err = recordUnknownRuns(b.machine, time.UnixMilli(renewal.Millis))
 	if err != nil {

@@ -23,6 +23,8 @@ type RestoredCell struct {
 	Token uint64 `json:"token,omitempty"`
 	// AccessTokens lists the backup's access tokens that the cell accepts. Some may have been revoked after the backup.
 	AccessTokens []AccessToken `json:"access_tokens,omitempty"`
+	// LaterBackup is the backup whose revocations the cell has kept, or nil.
+	LaterBackup *LaterBackup `json:"later_backup,omitempty"`
 	// Authenticates is true if authentication is enabled in the backup, also as a dry run.
 	Authenticates bool `json:"-"`
 	// LongestHold is the longest session TTL plus lock delay in the cell's backup.
@@ -53,11 +55,14 @@ func cellNames(d *machine.Directory) (names []string) {
 // Export applies the credentials, blocks and settings of cfg to a backup, records the jobs' runs of unknown outcome, and writes the
 // result as the file that a new cell begins with. It ignores the other fields of cfg.
 func (b *Backup) Export(cfg RestoreConfig, out io.Writer) (RestoredCell, error) {
-	return b.export(cfg.stateChanges(), out)
+	return b.export(cfg, cfg.stateChanges(), out)
 }
 
-func (b *Backup) export(r machine.Renewal, out io.Writer) (RestoredCell, error) {
+// export applies r, and the revocations of the later backup that cfg finds.
+func (b *Backup) export(cfg RestoreConfig, r machine.Renewal, out io.Writer) (RestoredCell, error) {
 	m := b.machine
+	var later *LaterBackup
+	r.Withdrawn, later = cfg.withdrawnSince(b)
 	if err := m.Amend(r); err != nil {
 		return RestoredCell{}, fmt.Errorf("cannot apply the restore options to the backup of cell %s: %w", b.Cell, err)
 	}
@@ -66,6 +71,7 @@ func (b *Backup) export(r machine.Renewal, out io.Writer) (RestoredCell, error) 
 		return RestoredCell{}, err
 	}
 	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs}
+	c.LaterBackup = later
 	if r.Administrator == nil {
 		c.AccessTokens = validAccessTokens(m)
 	}
@@ -128,7 +134,7 @@ func (r *cellRestore) storeUpload(b *Backup, millis int64) error {
 	id := newUploadID()
 	var cell RestoredCell
 	err := writeUpload(disk.OS{}, filepath.Join(r.cfg.DataDir, uploadsDir), id, func(out io.Writer) (err error) {
-		cell, err = b.export(amendments, out)
+		cell, err = b.export(r.cfg, amendments, out)
 		return err
 	})
 	if err != nil {

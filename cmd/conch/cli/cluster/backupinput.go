@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/conch-lock/conch/cmd/conch/backup"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
@@ -51,6 +53,51 @@ func (in *backupInput) Close() {
 func (in *backupInput) next(wanted func(cell string) bool) (*coordinator.Backup, error) {
 	defer host.DeferGC()()
 	return in.Next(wanted)
+}
+
+// laterFinder returns the function that finds the later backups beside this one. It tells the user whatever it cannot look at.
+func (in *backupInput) laterFinder(
+	ctx context.Context, a *app.App, wanted func(cell string) bool,
+) func(*coordinator.Backup) *coordinator.BackupAccess {
+	f := &backup.LaterFinder{Wanted: wanted, OnProblem: func(err error) {
+		a.Notify("cannot look for revocations in later backups, so revoked credentials may be valid again: %v", err)
+	}}
+	open := sync.OnceFunc(func() {
+		var err error
+		f.Series, err = in.openNeighbors(ctx, a)
+		if err != nil {
+			f.OnProblem(err)
+		}
+	})
+	return func(b *coordinator.Backup) *coordinator.BackupAccess {
+		if !b.HasAccessControl() {
+			return nil
+		}
+		open()
+		if f.Series == nil {
+			return nil
+		}
+		return f.Find(b)
+	}
+}
+
+// openNeighbors returns the directory or the prefix that holds the backup.
+func (in *backupInput) openNeighbors(ctx context.Context, a *app.App) (*backup.Series, error) {
+	if backup.IsS3URL(in.name) {
+		b, err := backup.OpenBucket(ctx, in.name, a.Getenv, backupStallTimeout(a))
+		if err != nil {
+			return nil, err
+		}
+		return b.Neighbors(), nil
+	}
+	if info, err := os.Lstat(in.name); err != nil || strings.HasPrefix(in.name, "/dev/") || info.Mode()&os.ModeNamedPipe != 0 {
+		return nil, errors.New("the backup comes from a pipe, and not from a directory")
+	}
+	file, err := filepath.EvalSymlinks(in.name)
+	if err != nil {
+		return nil, err
+	}
+	return backup.ReadSeries(filepath.Dir(file)), nil
 }
 
 func anyCell(string) bool { return true }

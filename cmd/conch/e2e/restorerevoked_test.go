@@ -1,0 +1,84 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/testkit/cluster"
+	"github.com/conch-lock/conch/testkit/tier"
+)
+
+func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
+	tier.Require(t, tier.CI, "starts real nodes")
+	t.Parallel()
+	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: binary, Dir: t.TempDir()})
+	must(t, err)
+	closeAtCleanup(t, c)
+	n1 := c.Nodes()[0]
+	f := &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n1.Endpoint, "CONCH_TIMEOUT=2m"}}
+	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
+	const root, team = "--credential-file root ", "--cell team --credential-file admin "
+	f.startNodes(n1)
+	f.retryUntilAccepted("auth enable --data-dir %s --out root", n1.Data)
+	f.retryUntilAccepted(root + "cells create team --quota 16MiB --out admin")
+	for cell, administrator := range map[string]string{"default": root, "team": team} {
+		f.mustRun(administrator + "kv put orders 42")
+		for _, identity := range []string{"kept", "removed", "blocked"} {
+			f.mustRun(administrator+"auth credential create %s --out %s.%[1]s", identity, cell)
+			f.mustRun(administrator+"auth grant add client %s", identity)
+		}
+	}
+	f.mustRun(root + "snapshot save --all-cells backups/before")
+	for _, administrator := range []string{root, team} {
+		f.mustRun(administrator + "auth identity rm removed")
+		f.mustRun(administrator + "auth identity block blocked")
+	}
+	f.mustRun(root + "snapshot save --all-cells backups/after")
+
+	// checkAccess reads a key of a restored cell with the tokens of the cell that it was restored from.
+	checkAccess := func(cell, source string, keepsRevocations bool) {
+		t.Helper()
+		read := "--cell " + cell + " --credential-file " + source + ".%s kv get orders"
+		f.expectOutput(0, fmt.Sprintf(read, "kept"), "42")
+		for _, identity := range []string{"removed", "blocked"} {
+			if keepsRevocations {
+				f.expectRejected("revoked", read+" --timeout 1s", identity)
+			} else {
+				f.expectOutput(0, fmt.Sprintf(read, identity), "42")
+			}
+		}
+	}
+	listed := []string{"backups/after", "blocked: added the block", "removed: removed the credential"}
+	f.expectOutput(0, root+"cells create copy --from backups/before --from-cell team", listed...)
+	checkAccess("copy", "team", true)
+
+	// The backup of a cluster that was recreated empty is the newest, and has no identity at all.
+	emptyNode := func() {
+		must(t, n1.Kill())
+		must(t, os.RemoveAll(n1.Data))
+	}
+	emptyNode()
+	f.startNodes(n1)
+	f.mustRun("snapshot save --all-cells backups/recreated")
+
+	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n1.Data, n1.Peer)
+	for flags, texts := range map[string][]string{"": listed, "--ignore-later-backups": nil} {
+		emptyNode()
+		f.expectOutput(0, restore+"backups/before "+flags, texts...)
+		f.startNodes(n1)
+		checkAccess("default", "default", flags == "")
+		checkAccess("team", "team", flags == "")
+	}
+
+	emptyNode()
+	requireShell(t)
+	output := mustRunProgram(t, f.dir, nil, "sh", "-c", `"$0" `+restore+"- <backups/before 2>&1", binary)
+	if want := "cannot look for revocations in later backups"; !strings.Contains(output, want) {
+		t.Errorf("the restore from standard input printed %q, want %q", output, want)
+	}
+}
