@@ -36,7 +36,7 @@ func TestTableKeepsWhatALaterTableHasWithdrawnAndGainsNothing(t *testing.T) {
 	rows := func(table *Table) (list []string) {
 		table.Each("", "", func(key string, x Item) bool {
 			if key != KeySettings {
-				list = append(list, key+" "+newTable().put(x))
+				list = append(list, key+" "+string(newTable().put(x)))
 			}
 			return true
 		})

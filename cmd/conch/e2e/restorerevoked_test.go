@@ -5,9 +5,11 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/tier"
@@ -54,7 +56,7 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 		}
 	}
 	listed := []string{"backups/after", "blocked: added the block", "removed: removed the credential"}
-	f.expectOutput(0, root+"cells create copy --from backups/before --from-cell team", listed...)
+	f.expectOutput(0, root+"cells create copy --from backups/before --from-cell team --out copy.admin", listed...)
 	checkAccess("copy", "team", true)
 
 	// The backup of a cluster that was recreated empty is the newest, and has no identity at all.
@@ -77,8 +79,10 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 
 	emptyNode()
 	requireShell(t)
-	output := mustRunProgram(t, f.dir, nil, "sh", "-c", `"$0" `+restore+"- <backups/before 2>&1", binary)
-	if want := "cannot look for revocations in later backups"; !strings.Contains(output, want) {
-		t.Errorf("the restore from standard input printed %q, want %q", output, want)
+	piped := exec.CommandContext(timeoutContext(t, time.Minute), "sh", "-c", `"$0" `+restore+"- <backups/before", binary)
+	piped.Dir = f.dir
+	output, err := piped.CombinedOutput()
+	if want := "cannot look for revocations in later backups"; err != nil || !strings.Contains(string(output), want) {
+		t.Errorf("the restore from standard input printed %q with the error %v, want %q and no error", output, err, want)
 	}
 }
