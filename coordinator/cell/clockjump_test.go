@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestClockJumpEndsNoSessionEarly checks that one jump of the leader's clock, among any pauses, never makes the counted time reach
-// the shortest TTL before the true time does.
+// TestClockJumpEndsNoSessionEarly checks that one long jump of the leader's clock, among any pauses, never makes the counted time
+// reach the shortest TTL before the true time does.
 func TestClockJumpEndsNoSessionEarly(t *testing.T) {
 	const ttl = time.Duration(sessions.MinTTL) * time.Microsecond
 	gaps := []time.Duration{time.Millisecond, 50 * time.Millisecond, maxTurnGap, maxTurnGap + 1, 2 * maxTurnGap, time.Second}

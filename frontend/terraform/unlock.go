@@ -2,10 +2,12 @@ package terraform
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/frontend"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // staleUnlockWindow is how long after a force-unlock an unlock without an ID is rejected. Two people often force-unlock the same crashed
@@ -76,8 +78,9 @@ func (c *stateRequest) checkNoRecentForceUnlock(ctx context.Context, h *lockHold
 	for _, t := range history.GetTenures() {
 		if age := time.Since(time.UnixMilli(t.GetToUnixMs())); t.GetToken() != h.token && wasForcedOut(t) && age < staleUnlockWindow {
 			return frontend.Errorf(api.Code_NOT_HOLDER, "lock %s was force-unlocked %v ago, so this request without a lock ID may mean "+
-				"that earlier run, and nothing was changed: if the current run %s has ended too, use conch locks break --force",
-				c.key, max(age, 0).Round(time.Second), h.info.ID)
+				"that earlier run, and nothing was changed: if the current run %s has ended too, send UNLOCK with its ID, or run %s",
+				c.key, max(age, 0).Round(time.Second), h.info.ID,
+				shellcmd.Format("conch locks break %s --force --token=%s --reason=crashed", c.key, strconv.FormatUint(h.token, 10)))
 		}
 	}
 	return e

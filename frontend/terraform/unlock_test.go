@@ -30,14 +30,14 @@ func TestUnlockWithoutIDFreesNoRunForAnHourAfterAForceUnlock(t *testing.T) {
 				c.expectResponse("UNLOCK", "", 200, "") // The lock is free, so a second request does no harm.
 
 				c.expectResponse("LOCK", lockInfoJSON("live"), 200, "")
-				c.expectResponse("UNLOCK", "", 409, "conch locks break --force")
+				c.expectResponse("UNLOCK", "", 409, "conch locks break "+name+" --force")
 				c.expectResponse("POST ?ID=live", `{"serial":1}`, 200, "")
 				c.expectResponse("UNLOCK", lockInfoJSON("live"), 200, "")
 
 				c.expectResponse("LOCK", lockInfoJSON("later"), 200, "")
 				time.Sleep(staleUnlockWindow - time.Minute)
 				c.expectResponse("UNLOCK", "", 409, "force-unlocked 59m")
-				time.Sleep(2 * time.Minute)
+				time.Sleep(61 * time.Second)
 				c.expectResponse("UNLOCK", "", 200, "")
 				c.expectResponse("POST ?ID=later", `{"serial":2}`, 409, "no longer holds lock")
 			})

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/conch-lock/conch/coordinator"
 )
@@ -15,7 +17,7 @@ type LaterFinder struct {
 	Series *Series
 	// Wanted reports whether the restore includes a cell. Each file is read once, for all wanted cells.
 	Wanted func(cell string) bool
-	// OnProblem is called for a file that may be a later backup but cannot be read, and if the files cannot be listed.
+	// OnProblem is called for a file that may have later revocations but cannot be used, and if the files cannot be listed.
 	OnProblem func(error)
 
 	isListed bool
@@ -26,15 +28,26 @@ type LaterFinder struct {
 // Find returns the access control of the newest backup that continues b, or nil if there is none.
 func (f *LaterFinder) Find(b *coordinator.Backup) *coordinator.BackupAccess {
 	f.list(b)
+	var foreign string // the newest backup of another incarnation
+	defer func() {
+		if foreign != "" {
+			f.OnProblem(fmt.Errorf("%s is not from the same history of cell %s, which may have been restored or recreated", foreign, b.Cell))
+		}
+	}()
 	for _, e := range slices.Backward(f.entries) {
 		if e.stored == nil || e.Cluster != b.Cluster || !e.Time.After(b.Time) || (!e.AllCells && e.stored.Cell != b.Cell) {
 			continue
 		}
-		if e.stored.Cell == b.Cell && !e.stored.position.Continues(b.Position()) { // The header saves loading the file.
+		if e.stored.Cell == b.Cell && e.stored.position.Incarnation != b.Incarnation() { // The header saves loading the file.
+			foreign = cmp.Or(foreign, e.File)
 			continue
 		}
-		if a := f.load(e.File)[b.Cell]; a != nil && a.Continues(b) {
+		switch a := f.load(e.File)[b.Cell]; {
+		case a == nil:
+		case a.Continues(b):
 			return a
+		default:
+			foreign = cmp.Or(foreign, e.File)
 		}
 	}
 	return nil
@@ -51,7 +64,8 @@ func (f *LaterFinder) list(first *coordinator.Backup) {
 	}
 	f.isListed, f.entries, f.access = true, entries, map[string]map[string]*coordinator.BackupAccess{}
 	for _, e := range entries {
-		if e.stored == nil && e.Time.After(first.Time) { // The time is from the name, and is zero for files with other names.
+		// The time of an unreadable file comes from its name, and is zero if the name has none.
+		if e.stored == nil && (e.Time.After(first.Time) || (e.Time.IsZero() && strings.HasSuffix(e.File, ".snapshot"))) {
 			f.OnProblem(errors.New(e.Problem))
 		}
 	}
@@ -61,8 +75,8 @@ func (f *LaterFinder) list(first *coordinator.Backup) {
 func (f *LaterFinder) load(name string) map[string]*coordinator.BackupAccess {
 	if f.access[name] == nil {
 		f.access[name] = map[string]*coordinator.BackupAccess{}
-		if err := f.read(name); err != io.EOF {
-			f.OnProblem(fmt.Errorf("cannot read all of %s: %w", name, err))
+		if f.read(name) != io.EOF { // The reader's own errors have advice for a restore of that file.
+			f.OnProblem(fmt.Errorf("%s is damaged or unreadable: see conch snapshot verify", name))
 		}
 	}
 	return f.access[name]

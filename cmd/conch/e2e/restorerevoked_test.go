@@ -28,6 +28,7 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 	f.startNodes(n1)
 	f.retryUntilAccepted("auth enable --data-dir %s --out root", n1.Data)
 	f.retryUntilAccepted(root + "cells create team --quota 16MiB --out admin")
+	f.mustRun(root + "snapshot save --all-cells backups/empty")
 	for cell, administrator := range map[string]string{"default": root, "team": team} {
 		f.mustRun(administrator + "kv put orders 42")
 		for _, identity := range []string{"kept", "removed", "blocked"} {
@@ -36,7 +37,8 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 		}
 	}
 	f.mustRun(root + "snapshot save --all-cells backups/before")
-	for _, administrator := range []string{root, team} {
+	f.mustRun(root + "cells admin team --out rotated")
+	for _, administrator := range []string{root, "--cell team --credential-file rotated "} {
 		f.mustRun(administrator + "auth identity rm removed")
 		f.mustRun(administrator + "auth identity block blocked")
 	}
@@ -55,20 +57,22 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 			}
 		}
 	}
-	listed := []string{"backups/after", "blocked: added the block", "removed: removed the credential"}
+	listed := []string{"backups/after", "blocked: blocked", "removed: removed the credential"}
 	f.expectOutput(0, root+"cells create copy --from backups/before --from-cell team --out copy.admin", listed...)
 	checkAccess("copy", "team", true)
 
-	// The backup of a cluster that was recreated empty is the newest, and has no identity at all.
+	// The newest backup is of a cluster that was restored from an older backup, and so never had the other tokens.
 	emptyNode := func() {
 		must(t, n1.Kill())
 		must(t, os.RemoveAll(n1.Data))
 	}
-	emptyNode()
-	f.startNodes(n1)
-	f.mustRun("snapshot save --all-cells backups/recreated")
-
 	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n1.Data, n1.Peer)
+	emptyNode()
+	f.mustRun(restore + "backups/empty")
+	f.startNodes(n1)
+	f.mustRun(root + "snapshot save backups/restored")
+
+	listed = append(listed, "backups/restored is not from the same history", "issue a new token: conch cells admin team")
 	for flags, texts := range map[string][]string{"": listed, "--ignore-later-backups": nil} {
 		emptyNode()
 		f.expectOutput(0, restore+"backups/before "+flags, texts...)
@@ -82,7 +86,7 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 	piped := exec.CommandContext(timeoutContext(t, time.Minute), "sh", "-c", `"$0" `+restore+"- <backups/before", binary)
 	piped.Dir = f.dir
 	output, err := piped.CombinedOutput()
-	if want := "cannot look for revocations in later backups"; err != nil || !strings.Contains(string(output), want) {
+	if want := "may miss revocations in later backups"; err != nil || !strings.Contains(string(output), want) {
 		t.Errorf("the restore from standard input printed %q with the error %v, want %q and no error", output, err, want)
 	}
 }

@@ -149,7 +149,7 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 	if later := c.LaterBackup; later != nil {
 		newest = "the backup " + Escape(later.File)
 		if len(later.Withdrawn) > 0 {
-			steps = append(steps, withdrawnStep(in, later))
+			steps = append(steps, withdrawnStep(c.Name, in, later))
 		}
 	}
 	if c.Authenticates {
@@ -177,13 +177,20 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 }
 
 // withdrawnStep lists what a restore has taken over from a later backup. in names the cell, or is empty.
-func withdrawnStep(in string, later *coordinator.LaterBackup) []string {
+func withdrawnStep(cell, in string, later *coordinator.LaterBackup) []string {
 	step := []string{
 		"The restore has kept these revocations" + in + " from the later backup " + Escape(later.File) + ".",
-		"If they are part of the damage, restore again with --ignore-later-backups.",
+		"If they are part of the damage, restore again with --ignore-later-backups. Roles and other grants are as in your backup.",
 	}
 	for _, change := range later.Withdrawn {
 		step = append(step, "- "+Escape(change))
+	}
+	if later.RemovesAdministrators {
+		remedy := shellcmd.Format("conch cells admin %s --out=FILE", cell)
+		if cell == coordinator.DefaultCell {
+			remedy = "conch auth reset --data-dir DIR --out FILE"
+		}
+		step = append(step, "No administrator's credential remains. Use the cluster secret, or issue a new token: "+remedy)
 	}
 	return step
 }

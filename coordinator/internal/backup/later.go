@@ -1,10 +1,8 @@
 package backup
 
 import (
-	"fmt"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator/lineage"
 	"github.com/conch-lock/conch/coordinator/rbac"
 )
 
@@ -13,29 +11,27 @@ import (
 
 // Access is the access control of a backup. It stays usable after the backup is closed.
 type Access struct {
-	file     string
-	index    uint64 // the last Raft entry that the backup includes
-	position lineage.Position
-	rights   *rbac.Table
+	file        string
+	info        BackupInfo
+	incarnation uint64
+	rights      *rbac.Table
 }
 
 // Access returns the access control of a backup that was read from the named file.
 func (b *Backup) Access(file string) *Access {
-	return &Access{file: file, index: b.Index, position: b.Position(), rights: b.machine.Rights()}
+	return &Access{file: file, info: b.BackupInfo, incarnation: b.Incarnation(), rights: b.machine.Rights()}
 }
 
 // HasAccessControl reports whether the backup has any record of access control.
 func (b *Backup) HasAccessControl() bool { return b.machine.Rights() != nil }
 
-// Position returns the backup's place in the history of its cell.
-func (b *Backup) Position() lineage.Position {
-	return lineage.Position{Lineage: lineage.Of(b.machine), Time: b.Time, Revision: b.Revision, Token: b.Token}
-}
+// Incarnation returns the ID that the cell got when it was last created, restored or recovered.
+func (b *Backup) Incarnation() uint64 { return b.machine.CellIncarnation() }
 
-// Continues reports whether a is a later state of the cell of b. That excludes a cell that was recreated empty under the same name, and
-// an older state that a stale node has saved later.
+// Continues reports whether a is a later state of the incarnation of b. Only then does a missing credential prove a revocation: a cell
+// that was restored from an older backup never had that credential, and neither had a stale node.
 func (a *Access) Continues(b *Backup) bool {
-	return a.index >= b.Index && a.position.Continues(b.Position())
+	return a.incarnation == b.Incarnation() && a.info.Index >= b.Index
 }
 
 // LaterBackup describes the backup whose revocations a restored cell has kept.
@@ -44,6 +40,8 @@ type LaterBackup struct {
 	Time time.Time `json:"time"`
 	// Withdrawn describes each credential, block or grant that the restore has changed for that reason.
 	Withdrawn []string `json:"withdrawn"`
+	// RemovesAdministrators is true if no administrator's credential remains.
+	RemovesAdministrators bool `json:"removes_administrators"`
 }
 
 // withdrawnSince returns the changes that keep the revocations of the newest later backup of b's cell. The description is nil if there
@@ -56,14 +54,25 @@ func (cfg RestoreConfig) withdrawnSince(b *Backup) ([]rbac.Change, *LaterBackup)
 	if a == nil {
 		return nil, nil
 	}
-	changes, later := b.machine.Rights().WithdrawnIn(a.rights), &LaterBackup{File: a.file, Time: a.position.Time, Withdrawn: []string{}}
+	rights := b.machine.Rights()
+	changes, later := rights.WithdrawnIn(a.rights), &LaterBackup{File: a.file, Time: a.info.Time, Withdrawn: []string{}}
 	for _, c := range changes {
-		what, identity := c.About()
-		verb := "added"
-		if c.Remove {
-			verb = "removed"
-		}
-		later.Withdrawn = append(later.Withdrawn, fmt.Sprintf("%s: %s the %s", identity, verb, what))
+		later.Withdrawn = append(later.Withdrawn, describeWithdrawal(c))
+	}
+	if now := int64(b.machine.Now()); len(changes) > 0 && cfg.Administrator == nil && rights.Administered(now) {
+		remaining, _ := rights.Withdraw(changes)
+		later.RemovesAdministrators = !remaining.Administered(now)
 	}
 	return changes, later
+}
+
+func describeWithdrawal(c rbac.Change) string {
+	what, identity := c.About()
+	if c.Remove {
+		return identity + ": removed the " + what
+	}
+	if x, ok := c.Item.(*rbac.Revocation); ok {
+		return identity + ": revoked the tokens from before " + time.UnixMilli(x.Before).UTC().Format(time.RFC3339)
+	}
+	return identity + ": blocked"
 }

@@ -60,7 +60,7 @@ func (in *backupInput) laterFinder(
 	ctx context.Context, a *app.App, wanted func(cell string) bool,
 ) func(*coordinator.Backup) *coordinator.BackupAccess {
 	f := &backup.LaterFinder{Wanted: wanted, OnProblem: func(err error) {
-		a.Notify("cannot look for revocations in later backups, so revoked credentials may be valid again: %v", err)
+		a.Notify("the restore may miss revocations in later backups: %v", err)
 	}}
 	open := sync.OnceFunc(func() {
 		var err error
@@ -90,7 +90,7 @@ func (in *backupInput) openNeighbors(ctx context.Context, a *app.App) (*backup.S
 		}
 		return b.Neighbors(), nil
 	}
-	if info, err := os.Lstat(in.name); err != nil || strings.HasPrefix(in.name, "/dev/") || info.Mode()&os.ModeNamedPipe != 0 {
+	if info, err := os.Stat(in.name); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.New("the backup comes from a pipe, and not from a directory")
 	}
 	file, err := filepath.EvalSymlinks(in.name)
