@@ -64,7 +64,7 @@ func documentedNginx(t *testing.T) httpProxy {
 
 // TestDocumentedNginxServesSecureCluster terminates TLS in nginx, for the web UI and for clients whose URL has no key.
 func TestDocumentedNginxServesSecureCluster(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs nginx")
+	tier.Require(t, tier.Failover, "needs nginx")
 	programs.Require(t, "nginx")
 	t.Parallel()
 	public := newPublicCA(t, nil)
@@ -105,14 +105,14 @@ listen conch
 // TestClientsPassConformanceCasesBehindHTTPProxy runs the first cases of results with the Python and Node clients, which know only the
 // address of an HTTP proxy. The Go and Java clients need TCP to the nodes.
 func TestClientsPassConformanceCasesBehindHTTPProxy(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs nginx and HAProxy, and runs the client cases again")
+	tier.Require(t, tier.Failover, "needs nginx and HAProxy, and runs the client cases again")
 	t.Parallel()
 	runBehindHTTPProxies(t, conformanceRun.checkResults)
 }
 
 // TestClientsMeetConformanceDeadlinesBehindHTTPProxy runs the first cases of deadlines, which include a hung and a killed leader.
 func TestClientsMeetConformanceDeadlinesBehindHTTPProxy(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs nginx and HAProxy, and runs the client cases again")
+	tier.Require(t, tier.Failover, "needs nginx and HAProxy, and runs the client cases again")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	runBehindHTTPProxies(t, conformanceRun.checkDeadlines)
 }
@@ -133,7 +133,7 @@ func runBehindHTTPProxies(t *testing.T, check func(conformanceRun, *testing.T)) 
 
 // TestClientsNameRemedyIfHTTPProxyCannotCarryStream checks the error behind a proxy that drops the upgrade to a WebSocket.
 func TestClientsNameRemedyIfHTTPProxyCannotCarryStream(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs nginx, and waits for calls to time out")
+	tier.Require(t, tier.Failover, "needs nginx, and waits for calls to time out")
 	programs.Require(t, "nginx")
 	testenv.RequireSpareCPU(t, "the clients have the default timeout")
 	clients := filepath.Join(repository, "clients")
@@ -152,7 +152,7 @@ func TestClientsNameRemedyIfHTTPProxyCannotCarryStream(t *testing.T) {
 
 // TestClientsReachNodesThroughProxyThatRoutesByHostName gives the clients a name, which the proxy requires and the nodes do not allow.
 func TestClientsReachNodesThroughProxyThatRoutesByHostName(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs HAProxy")
+	tier.Require(t, tier.Failover, "needs HAProxy")
 	programs.Require(t, "haproxy")
 	t.Parallel()
 	proxy := haproxyInHTTPMode

@@ -130,7 +130,7 @@ func bodyOrEmpty(ctx context.Context, url string) string {
 
 // However the leader changes, HAProxy sends no request to the old leader once the new one leads.
 func TestHAProxyRoutesRequestsOnlyToElectionLeader(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "needs HAProxy, and waits for several lock delays")
+	tier.Require(t, tier.Failover, "needs HAProxy, and waits for several lock delays")
 	testenv.RequireSpareCPU(t, "HAProxy must notice a change within the lock delay")
 	programs.Require(t, "haproxy")
 	c := startThreeNodes(t)
