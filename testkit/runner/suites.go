@@ -67,7 +67,7 @@ var listedSteps = map[tier.Tier][]step{
 		makeStep("lint-go", "staticcheck", "NO_STATICCHECK=."),
 		goTest("examples", "examples", []string{"./..."}),
 	},
-	tier.WebUI: {goTest("web-ui", "coordinator/webui/browser", []string{"./..."})},
+	tier.WebUI: {prepare("npm", "npm-tools"), goTest("web-ui", "coordinator/webui/browser", []string{"./..."})},
 	tier.Packaging: {
 		makeStep("lint-go", "vet", "MODULES=packaging"),
 		goTest("packaging", "packaging", []string{"./...", "-kubetest"}),
