@@ -30,7 +30,7 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 	f.retryUntilAccepted(root + "cells create team --quota 16MiB --out admin")
 	f.mustRun(root + "snapshot save --all-cells backups/empty")
 	for cell, administrator := range map[string]string{"default": root, "team": team} {
-		f.mustRun(administrator + "kv put orders 42")
+		f.mustRun("%skv put orders 42", administrator)
 		for _, identity := range []string{"kept", "removed", "blocked"} {
 			f.mustRun(administrator+"auth credential create %s --out %s.%[1]s", identity, cell)
 			f.mustRun(administrator+"auth grant add client %s", identity)
@@ -39,8 +39,8 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 	f.mustRun(root + "snapshot save --all-cells backups/before")
 	f.mustRun(root + "cells admin team --out rotated")
 	for _, administrator := range []string{root, "--cell team --credential-file rotated "} {
-		f.mustRun(administrator + "auth identity rm removed")
-		f.mustRun(administrator + "auth identity block blocked")
+		f.mustRun("%sauth identity rm removed", administrator)
+		f.mustRun("%sauth identity block blocked", administrator)
 	}
 	f.mustRun(root + "snapshot save --all-cells backups/after")
 
@@ -68,7 +68,7 @@ func TestRestoreKeepsRevocationsOfNewestBackupOfSameCluster(t *testing.T) {
 	}
 	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n1.Data, n1.Peer)
 	emptyNode()
-	f.mustRun(restore + "backups/empty")
+	f.mustRun("%sbackups/empty", restore)
 	f.startNodes(n1)
 	f.mustRun(root + "snapshot save backups/restored")
 
