@@ -37,7 +37,7 @@
 //
 // No tick runs twice. A leadership or lock alone does not ensure this: after one process has run a tick and
 // released the lock, a process with a slower clock can find the same tick due. So each run is recorded in the
-// cluster before it starts, in one key per job. Only the leader or lock holder can write that key. A tick is
+// cluster before it starts, in one key per job. Only the leader or lock holder can record a start. A tick is
 // rejected if it, or a later tick, is already recorded.
 //
 // gocron does not report which tick is due, so this package identifies a tick by the time of the request. Set Every
@@ -49,6 +49,9 @@
 // job still runs once per interval. A new leader whose clock is behind skips the ticks that its predecessor has
 // run. Clock skew against the cluster is capped at 2 minutes, or 10% of Every if that is less, so one wrong clock
 // cannot block a job.
+//
+// If a job ends during an outage, but before its lock or leadership is lost, Task waits for the cluster and records the
+// result. It waits for half of Every, between 5 s and 10 minutes, or for 5 s once the scheduler stops.
 //
 // # Logging
 //

@@ -43,7 +43,7 @@ type Elector struct {
 // tenure is one leadership of an Elector, with the jobs that run under it.
 type tenure struct {
 	*sdk.Leadership
-	ctx  context.Context // canceled when the jobs must stop
+	ctx  context.Context // canceled when the elector is closed
 	jobs sync.WaitGroup  // counts the running jobs
 }
 
@@ -71,16 +71,16 @@ func NewElector(client *sdk.Client, cfg ElectorConfig) (*Elector, error) {
 // campaign keeps this process in the election until ctx is done or the cell rejects the candidate permanently.
 func (e *Elector) campaign(ctx context.Context) {
 	defer close(e.done)
-	err := e.client.Lead(ctx, e.cfg.Election, func(ctx context.Context, _ sdk.Token) error {
-		l, _ := sdk.LeadershipOf(ctx)
+	err := e.client.Lead(ctx, e.cfg.Election, func(termCtx context.Context, _ sdk.Token) error {
+		l, _ := sdk.LeadershipOf(termCtx)
 		t := &tenure{Leadership: l, ctx: ctx}
 		e.setTenure(t)
-		<-ctx.Done()
+		<-termCtx.Done()
 		e.setTenure(nil)
 		e.draining.Store(true)
 		t.jobs.Wait()
 		e.draining.Store(false)
-		return context.Cause(ctx)
+		return context.Cause(termCtx)
 	}, e.cfg.Options...)
 	if ctx.Err() != nil {
 		err = ErrClosed

@@ -125,7 +125,7 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 		began:  time.Now(),
 	}
 	read.record.Put(t.schedule(), run)
-	if err := b.writeRecord(ctx, read); err != nil {
+	if err := b.writeStart(ctx, read); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -133,16 +133,24 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 
 func (t tickRecorder) schedule() once.Schedule { return once.Schedule{Every: t.every, Floating: true} }
 
-// writeRecord writes the job's record. It returns ErrLost unless the lock or leadership is held, and once.ErrChanged if the history
-// has changed since it was read.
-func (b *activeRun) writeRecord(ctx context.Context, h history) error {
+// putIfUnchanged returns the transaction that writes the job's record unless that has changed since it was read.
+func (b *activeRun) putIfUnchanged(h history) (sdk.Txn, error) {
 	value, err := h.record.Encode()
 	if err != nil {
-		return fmt.Errorf("conchcron: %w", err)
+		return sdk.Txn{}, fmt.Errorf("conchcron: %w", err)
 	}
-	ifUnchanged := sdk.Txn{
+	return sdk.Txn{
 		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision)},
 		Then: []sdk.Op{sdk.PutOp(once.Key(b.job), value)},
+	}, nil
+}
+
+// writeStart writes the record that starts the run. It returns ErrLost unless the lock or leadership is held, and once.ErrChanged if the
+// history has changed since it was read.
+func (b *activeRun) writeStart(ctx context.Context, h history) error {
+	ifUnchanged, err := b.putIfUnchanged(h)
+	if err != nil {
+		return err
 	}
 	res, err := b.holder.Session().Txn(ctx, sdk.Txn{
 		If:   []sdk.Compare{sdk.LockHeld(b.holder.Name(), b.holder.Token())},
@@ -233,26 +241,49 @@ func (b *activeRun) endJob(ctx context.Context, err error) error {
 	return err
 }
 
-// recordEnd records the end of the job, at most once. exit is nil if the outcome is unknown. A run whose end is not recorded is
-// reported as lost.
+// maxResultTimeout limits how long a finished run waits for the cluster.
+const maxResultTimeout = 10 * time.Minute
+
+// recordEnd records the end of the job, at most once. exit is nil if the outcome is unknown. In an outage, recordEnd keeps trying for half
+// of the job's interval, or for closeTimeout once ctx is done. A run whose end is not recorded is reported as lost.
 func (b *activeRun) recordEnd(ctx context.Context, exit *int) {
 	if b.ended {
 		return
 	}
 	b.ended = true
 	took := time.Since(b.began)
-	ctx, done := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-	defer done()
+	writeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(max(b.ticks.every/2, closeTimeout), maxResultTimeout))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, cancel) })()
+	var err error
 	for range maxWriteAttempts {
-		read, err := b.ticks.readHistory(ctx, b.client, b.job) // An operator may have paused or removed the job during the run.
-		if err == nil && jobrecord.EndRun(&read.record, b.run, took, exit) {
-			err = b.writeRecord(ctx, read)
-		}
-		if !errors.Is(err, once.ErrChanged) {
-			b.ticks.failures.warn(b.client, b.job, "the job's result was not recorded, so the run counts as lost", err)
-			return
+		err = b.writeEnd(writeCtx, took, exit)
+		if !errors.Is(err, once.ErrChanged) && !errors.Is(err, sdk.ErrUnknownOutcome) { // The client retries after other errors of an outage.
+			break
 		}
 	}
+	b.ticks.failures.warn(b.client, b.job, "the job's result was not recorded, so the run counts as lost", err)
+}
+
+// writeEnd adds the result to the job's record, if that still has the run. The write does not check the lock or leadership, which an
+// outage may have cost since the job ended. It returns once.ErrChanged if the record changes between its read and its write.
+func (b *activeRun) writeEnd(ctx context.Context, took time.Duration, exit *int) error {
+	read, err := b.ticks.readHistory(ctx, b.client, b.job) // An operator may have paused or removed the job during the run.
+	if err != nil || !jobrecord.EndRun(&read.record, b.run, took, exit) {
+		return err
+	}
+	ifUnchanged, err := b.putIfUnchanged(read)
+	if err != nil {
+		return err
+	}
+	res, err := b.client.Txn(ctx, ifUnchanged)
+	switch {
+	case err != nil:
+		return fmt.Errorf("conchcron: %w", err)
+	case !res.Succeeded:
+		return fmt.Errorf("conchcron: %w", once.ErrChanged)
+	}
+	return nil
 }
 
 // Run describes the run of one tick.

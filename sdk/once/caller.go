@@ -54,6 +54,16 @@ type Lock interface {
 	Unlock()
 }
 
+// Amendable is a Lock that can record the result of a run even if the lock is lost after the run has ended. Without it, an outage at the
+// end of a run makes the run count as lost, and a caller with Retry repeats the run.
+type Amendable interface {
+	Lock
+	// Amend reads the record, calls change, and writes the record by compare-and-swap, unless change returns false. It does not check the
+	// lock, because change affects only the run with the lock's token. It starts again if the record has changed, and retries in an outage
+	// for the job's grace time. The lock's session must stay open meanwhile.
+	Amend(change func(*Record) bool)
+}
+
 // maxStderrBytes is how much of Ending.Stderr a record keeps.
 const maxStderrBytes = 2 << 10
 
@@ -61,7 +71,7 @@ const maxStderrBytes = 2 << 10
 type Ending struct {
 	Exit  int
 	Err   error // Call returns this error if the run is its last
-	Lost  bool  // the lock was lost during the run
+	Lost  bool  // the lock was lost before the command ended
 	Final bool  // the caller must exit, so no retry may follow
 	// Stderr is the command's standard error, or the end of it. The record keeps the last 2 KiB if the run has failed.
 	Stderr string
@@ -245,12 +255,19 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 // fails, the run is reported as lost.
 func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, e Ending) {
 	run.Cause = e.Cause
-	for range maxWriteAttempts {
-		if !jobrecord.EndRun(&r, run, took, &e.Exit) {
-			return
+	addResult := func(r *Record) bool {
+		if !jobrecord.EndRun(r, run, took, &e.Exit) {
+			return false
 		}
-		jobrecord.KeepStderr(&r, run.Token, cmp.Or(e.Output, jobrecord.LastBytes(e.Stderr, maxStderrBytes)))
-		if !errors.Is(writeRecord(lock, r), ErrChanged) {
+		jobrecord.KeepStderr(r, run.Token, cmp.Or(e.Output, jobrecord.LastBytes(e.Stderr, maxStderrBytes)))
+		return true
+	}
+	if amendable, ok := lock.(Amendable); ok {
+		amendable.Amend(addResult)
+		return
+	}
+	for range maxWriteAttempts {
+		if !addResult(&r) || !errors.Is(writeRecord(lock, r), ErrChanged) {
 			return
 		}
 		var err error

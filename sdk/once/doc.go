@@ -31,9 +31,10 @@
 //  2. It reads the [Record], which is stored in one key. If the job has a [Pause], it stops here.
 //  3. It continues only if its period starts at or after the end of the last started period. So a late clock cannot
 //     repeat a period, and an early clock cannot start the next period twice.
-//  4. It records the run, and then starts the command. Only the lock holder can write the record, so a call that
+//  4. It records the run, and then starts the command. Only the lock holder can record a start, so a call that
 //     has lost the lock starts nothing.
-//  5. It records how the command ended, and releases the lock.
+//  5. It records how the command ended, and releases the lock. With an [Amendable] Lock, it waits through an outage
+//     for that, unless the lock was lost before the command ended.
 //
 // After a schedule change, step 3 could skip a run, so the next period may start earlier. A shorter Every counts
 // from the start of the last period. With a different At, half of Every after that start is enough. A cron period

@@ -12,8 +12,7 @@ import (
 
 var errNotHolder = errors.New("not started, because this replica no longer holds the crontab's lock")
 
-// conditions returns what must hold for a write of the job's record. A run of a named crontab starts only while its replica is the
-// holder, and then ends under the job's lock alone.
+// conditions returns what must hold for the write that starts a run. A run of a named crontab starts only while its replica is the holder.
 func (l *jobLock) conditions() []sdk.Compare {
 	conditions := []sdk.Compare{sdk.LockHeld(l.job.Name, l.held.Token())}
 	if l.needsHolder() {
@@ -22,7 +21,7 @@ func (l *jobLock) conditions() []sdk.Compare {
 	return conditions
 }
 
-func (l *jobLock) needsHolder() bool { return l.job.HolderToken != 0 && !l.ran }
+func (l *jobLock) needsHolder() bool { return l.job.HolderToken != 0 }
 
 // withCrontabMark returns a record that says whether it belongs to a named crontab. conch cron --run can create a record that no holder
 // has declared, and that would otherwise be late for ever.

@@ -98,14 +98,12 @@ func (e *excerpt) String() string {
 
 func endLine(text string) string { return strings.TrimSuffix(text, "\n") + "\n" }
 
-// withoutOutput returns an encoded record in which a short note replaces all stored output. ok is false if that saves no space.
-func withoutOutput(record []byte) (shorter []byte, ok bool) {
-	r, err := jobrecord.Parse(record)
-	if err != nil || r.Last() == nil {
-		return nil, false
+// omitOutput replaces all stored output of a record by a short note.
+func omitOutput(r *jobrecord.Record) {
+	const note = "[omitted because of a quota]\n"
+	hadOutput := r.Last() != nil && r.Last().Stderr != ""
+	jobrecord.DropOutput(r)
+	if hadOutput {
+		r.Last().Stderr = note
 	}
-	jobrecord.DropOutput(&r)
-	r.Last().Stderr = "[omitted because of a quota]\n"
-	shorter, err = r.Encode()
-	return shorter, err == nil && len(shorter) < len(record)
 }

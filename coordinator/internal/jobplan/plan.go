@@ -1,8 +1,8 @@
 // Package jobplan computes the responses to PlanRun. It asks [jobrecord.Plan] for clients in other languages, so that those
 // need neither a cron parser nor the format of a job's record.
 //
-// A plan changes nothing. The client writes the planned record itself, in a transaction that checks its lock and the record's
-// revision. Nodes with different time zone data therefore cannot make the replicas diverge.
+// A plan changes nothing. The client writes the planned record itself, in a transaction that checks the record's revision and,
+// before a run, its lock. Nodes with different time zone data therefore cannot make the replicas diverge.
 package jobplan
 
 import (
@@ -51,10 +51,11 @@ func planEnd(r *jobrecord.Record, call jobrecord.Call, state jobrecord.CallState
 			step.Run, step.IsChanged = &r.Runs[i], true
 		}
 	}
-	if step.Run == nil { // The job was removed during the run.
+	if step.Run == nil { // The job was removed, or a later attempt has replaced the run.
 		return step
 	}
 	exit := int(q.GetExitCode())
+	step.Run.Cause = "" // After an outage, a reader may have taken the run for lost.
 	jobrecord.EndRun(r, *step.Run, fromMillis(q.GetDurationMs()), &exit)
 	jobrecord.KeepStderr(r, call.Token, "")
 	call.Token = 0

@@ -239,6 +239,31 @@ func TestRemovedJobIsNeitherRecordedNorRetried(t *testing.T) {
 	}
 }
 
+func TestLateResultReplacesLossButNoLaterAttempt(t *testing.T) {
+	for _, isRepeated := range []bool{false, true} {
+		j, q := &job{now: friday, token: 1}, weekdays()
+		q.Token, q.Attempts = 1, 2
+		j.ask(t, q)
+		r, _ := jobrecord.Parse(j.record)
+		jobrecord.RecordLoss(&r, 1, jobrecord.CauseExpired, time.Minute)
+		j.record, _ = r.Encode()
+		if isRepeated {
+			rival := weekdays()
+			rival.Token, rival.Attempts, j.now = 2, 2, friday.Add(time.Hour)
+			j.ask(t, rival)
+		}
+		q.Ended, q.DurationMs = true, 1000
+		plan := j.ask(t, q)
+		r, _ = jobrecord.Parse(j.record)
+		switch last := r.Last(); {
+		case isRepeated && (plan.Record != nil || last.Token != 2):
+			t.Errorf("the record is %s, want the second attempt unchanged", j.record)
+		case !isRepeated && (!last.Succeeded() || last.Cause != "" || last.DurationMillis != 0):
+			t.Errorf("the record is %s, want a success without the details of a loss", j.record)
+		}
+	}
+}
+
 func TestInvalidPlanRequestsAreRejected(t *testing.T) {
 	type request = api.PlanRunRequest
 	clock := &api.CellClock{UnixMs: friday.UnixMilli()}
