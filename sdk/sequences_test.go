@@ -180,10 +180,11 @@ func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 	const n = 100
 	for name, tt := range map[string]struct {
 		option LockOption
+		outage time.Duration
 		wanted error
 	}{
-		"wait":    {WithWait(time.Second), ErrWaitTimedOut},
-		"at most": {AtMost(10 * time.Millisecond), ErrHoldExpired},
+		"wait":    {WithWait(time.Second), waitGrace / 2, ErrWaitTimedOut},
+		"at most": {AtMost(10 * time.Millisecond), 20 * time.Second, ErrHoldExpired},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -193,7 +194,7 @@ func TestManyLockRequestsThatExpireWhileDisconnectedReportWhy(t *testing.T) {
 				for range n {
 					results = append(results, lockInBackground(t.Context(), s, "busy", tt.option))
 				}
-				whileDisconnected(f, 20*time.Second, func() {
+				whileDisconnected(f, tt.outage, func() {
 					if tt.wanted == ErrHoldExpired {
 						f.endSession(holder.ID())
 					}

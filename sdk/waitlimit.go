@@ -19,9 +19,9 @@ var errWaitLimit = errors.New("the cluster has not responded in time")
 // waitLimit counts the timeout of WithWait in the client, because the cell's clock stands still in an outage. One limit covers all
 // sessions in which a call queues. A nil limit stands for a call without a timeout.
 type waitLimit struct {
-	wait      time.Duration
-	began     time.Time
-	wasQueued atomic.Bool // the cell has queued a request of the call
+	wait          time.Duration
+	began         time.Time
+	isStillQueued atomic.Bool // a working cluster had the call's request in its queue when the wait ended
 }
 
 type waitLimitContextKey struct{}
@@ -37,10 +37,13 @@ func (w waitTimeout) startLimit(ctx context.Context, extra time.Duration) (conte
 	return ctx, l, cancel
 }
 
-// noteQueued tells the limit of the call with this context, if there is one, that the cell has queued the call's request.
-func noteQueued(ctx context.Context) {
-	if l, ok := ctx.Value(waitLimitContextKey{}).(*waitLimit); ok {
-		l.wasQueued.Store(true)
+// noteIfStillQueuedLocked tells the limit of the call whose context has ended, if there is one, whether the claim waits behind another
+// client. That is known only if the node has been in sync with the cell since the timeout expired.
+func (cl *claim) noteIfStillQueuedLocked(ctx context.Context) {
+	l, ok := ctx.Value(waitLimitContextKey{}).(*waitLimit)
+	c := cl.session.table
+	if conn := c.conns.current; ok && conn != nil && cl.call == nil {
+		l.isStillQueued.Store(c.cfg.Now()-conn.quorum.confirmedAt < waitGrace)
 	}
 }
 
@@ -50,16 +53,21 @@ func (l *waitLimit) remaining() ClaimOption {
 }
 
 // explain replaces the error of a wait that the limit has ended. Programs take ErrWaitTimedOut for "another client holds the lock", so
-// a call that was never queued gets ErrUnavailable.
+// a wait that ends in an outage gets ErrUnavailable.
 func (l *waitLimit) explain(waitCtx context.Context, op, name string, err error) error {
 	if l == nil || context.Cause(waitCtx) != errWaitLimit || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+	if l.wait > 0 && l.isStillQueued.Load() { // An earlier outage has delayed the cell's own timeout.
+		timedOut := &Error{Op: op, Name: name, Code: errcode.WaitTimedOut, Message: fmt.Sprintf("not granted within %v", l.wait)}
+		if unconfirmed, ok := errors.AsType[*UnconfirmedError](err); ok {
+			unconfirmed.Err = timedOut
+			return unconfirmed
+		}
+		return timedOut
+	}
 	e := &Error{Op: op, Name: name, Code: errcode.Unavailable, cause: errors.Join(errWaitLimit, err),
 		Message: fmt.Sprintf("the timeout of %v has expired without a response from the cluster", l.wait)}
-	if l.wait > 0 && l.wasQueued.Load() {
-		e.Code = errcode.WaitTimedOut
-	}
 	if unreachable, ok := errors.AsType[*UnreachableError](err); ok {
 		e.Message += ": " + unreachable.Error()
 	}

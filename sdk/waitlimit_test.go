@@ -46,14 +46,14 @@ func TestDoWithoutTimeoutWaitsThroughOutage(t *testing.T) {
 
 func TestOnlyItsOwnTimeoutEndsQueuedCall(t *testing.T) {
 	const wait = 2 * time.Minute
-	for _, outage := range []time.Duration{time.Minute, time.Hour} {
+	for outage, want := range map[time.Duration]error{time.Minute: ErrWaitTimedOut, time.Hour: ErrUnavailable} {
 		for name, call := range waitingCalls {
 			t.Run(name+"/"+outage.String(), func(t *testing.T) {
 				withFakeCell(t, useSubjectNode, func(t *testing.T, f *fakeCell, c *Client) {
 					defer occupy(t, f, name).client.Close()
 					scheduleSubjectOutage(f, outage)
 					began := time.Now()
-					wantError(t, name, call(t.Context(), c, wait), ErrWaitTimedOut)
+					wantError(t, name, call(t.Context(), c, wait), want)
 					if took := time.Since(began); took < wait || took > wait+waitGrace {
 						t.Errorf("the call failed after %v, want %v to %v", took, wait, wait+waitGrace)
 					}
@@ -72,11 +72,18 @@ func TestTimeoutEndsCallThatReachesNoNode(t *testing.T) {
 				err := call(t.Context(), c, wait)
 				wantError(t, name, err, ErrUnreachable)
 				wantEqual(t, "the wait", time.Since(began), wait+waitGrace)
-				if errors.Is(err, ErrWaitTimedOut) || errors.Is(err, ErrHeld) {
-					t.Errorf("%s returned %v, want an error that does not say that the lock is held", name, err)
-				}
+				wantOutage(t, name, err)
 			})
 		}
+	}
+}
+
+// wantOutage checks that a call has failed with an outage, which no program takes for a held lock.
+func wantOutage(t *testing.T, what string, err error) {
+	t.Helper()
+	wantError(t, what, err, ErrUnavailable)
+	if errors.Is(err, ErrWaitTimedOut) || errors.Is(err, ErrHeld) {
+		t.Errorf("%s returned %v, want an error that does not say that the lock is held", what, err)
 	}
 }
 
@@ -86,9 +93,34 @@ func TestTimeoutEndsWaitOfSessionThatOutlastsOutage(t *testing.T) {
 		s, began := mustOpenSession(t, c, WithTTL(time.Hour)), time.Now()
 		scheduleSubjectOutage(f, time.Minute)
 		_, err := s.Lock(t.Context(), "job", WithWait(2*time.Second))
-		wantError(t, "Lock", err, ErrWaitTimedOut)
+		wantOutage(t, "Lock", err)
 		wantEqual(t, "the wait", time.Since(began), 2*time.Second+waitGrace)
 	})
+}
+
+func TestTimeoutBehindOwnRequestForCachedLockReportsOutage(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s := mustOpenSession(t, c, WithTTL(time.Hour))
+		f.disconnectAll()
+		go s.Lock(t.Context(), "job", keepFiveSeconds)
+		synctest.Wait()
+		_, err := s.Lock(t.Context(), "job", keepFiveSeconds, WithWait(2*time.Second))
+		wantOutage(t, "Lock", err)
+	})
+}
+
+func TestWaiterQueuesAgainInRecreatedCluster(t *testing.T) {
+	for name, call := range waitingCalls {
+		withFakeCell(t, useSubjectNode, func(t *testing.T, f *fakeCell, c *Client) {
+			defer occupy(t, f, name).client.Close()
+			time.AfterFunc(time.Second, func() {
+				f.disconnectAll()
+				f.withLock(f.replaceCell)
+				f.restoreNodes()
+			})
+			wantError(t, name, call(t.Context(), c, time.Minute), nil)
+		})
+	}
 }
 
 func TestDoDoesNotQueueAgainAfterOperatorEndsSession(t *testing.T) {

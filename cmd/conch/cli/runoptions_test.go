@@ -50,7 +50,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 		})
 	}
 	// These cases start no command. In virtual time, their short timeouts cannot expire before the cell has responded.
-	usesVirtualTime := map[string]bool{"no leader": true, "unreachable before the run": true}
+	usesVirtualTime := map[string]bool{"no leader": true, "unreachable before the run": true, "unreachable during the wait": true}
 	for _, tt := range []struct {
 		name, args string
 		prepare    func(*memcell.Node)
@@ -67,7 +67,7 @@ func TestQuietHidesLockOutcomesButPrintsUsageAndClusterErrors(t *testing.T) {
 
 		{"unreachable during the run", "once x --every 1h --ttl 500ms -- sleep 1000", cutOff, 70, "no response from the cluster"},
 		{"unreachable before the run", "once x --every 1h --ttl 500ms -- true", cutOffBeforeRecord, 70, "no response from the cluster"},
-		{"unreachable during the wait", "lock x --wait 1ms -E 0 -- true", cutOffInQueue, 0, "the cluster was unreachable"},
+		{"unreachable during the wait", "lock x --wait 1ms -E 0 -- true", cutOffInQueue, 69, "the cluster was unreachable"},
 		{"result not recorded", "once x --every 1h -- true", fullAfterStart, 0, "could not be recorded"},
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},

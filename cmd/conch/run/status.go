@@ -72,15 +72,12 @@ func WithStartExitCode(err error) error {
 	return err
 }
 
-// The errors for an outage that has another exit code than ExitNoCluster.
-var (
-	errUnreachable  = errors.New("the cluster was unreachable")
-	errLeaseExpired = errors.New("the lease expired")
-)
+// errLeaseExpired is the reason for a loss that only the command's supervisor has seen.
+var errLeaseExpired = errors.New("the lease expired")
 
-// IsContactLost reports whether a wait or a run ended because conch lost contact with the cluster.
+// IsContactLost reports whether a run ended because conch lost contact with the cluster.
 func IsContactLost(err error) bool {
-	return errors.Is(err, errUnreachable) || errors.Is(err, errLeaseExpired) || errors.Is(err, sdk.ErrSessionExpired)
+	return errors.Is(err, errLeaseExpired) || errors.Is(err, sdk.ErrSessionExpired)
 }
 
 // lossError means that the lock or leadership was lost while it was in use. Its exit code is ExitLost.

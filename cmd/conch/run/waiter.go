@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// waitTimeoutSlack is how long after --wait has expired the client still waits for the cell to report the timeout.
+	// waitTimeoutSlack is how long after --wait has expired conch still waits for a session, or for the response to --wait 0.
 	waitTimeoutSlack = 2 * time.Second
 	// minRequeueMessageInterval is the shortest time between two messages about a lost queue position.
 	minRequeueMessageInterval = time.Minute
@@ -79,6 +79,7 @@ func acquireWithRetry[T any](
 		return nothing, err
 	}
 	p.resetStatusTimer() // Connecting may have taken a long time.
+	claimCtx := ctx // The client limits a queued request itself, and knows whether its timeout has expired in an outage.
 	if r.Try || r.HasWait {
 		timeout := a.Timeout
 		if r.HasWait {
@@ -90,6 +91,9 @@ func acquireWithRetry[T any](
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, timeout)
 		defer done()
+		if r.Try || r.Wait == 0 {
+			claimCtx = ctx
+		}
 	}
 	var backoff retryBackoff
 	var reported time.Time // when a lost queue position was last reported
@@ -102,7 +106,7 @@ func acquireWithRetry[T any](
 				p.resetStatusTimer()
 			}
 			var result T
-			result, err = claim(ctx, s, wait)
+			result, err = claim(claimCtx, s, wait)
 			if err == nil {
 				p.unconfirmed = nil // The grant shows that no earlier request blocks the lock.
 				return result, nil
@@ -110,10 +114,11 @@ func acquireWithRetry[T any](
 			err = p.deferUnconfirmed(err)
 		}
 		switch {
-		case r.HasWait && ctx.Err() == context.DeadlineExceeded:
-			return nothing, exitWith(r.ConflictExitCode,
-				fmt.Errorf("%s: %s %v expired while %w: %s",
-					r.Description, cmp.Or(r.WaitFlag, "--wait"), r.Wait, errUnreachable, describeTimeout(err)))
+		case errors.Is(err, sdk.ErrWaitTimedOut):
+			return nothing, err
+		case r.HasWait && ctx.Err() == context.DeadlineExceeded && IsOutage(err):
+			return nothing, exitWith(ExitNoCluster, fmt.Errorf("%s: %s %v expired while the cluster was unreachable: %s",
+				r.Description, cmp.Or(r.WaitFlag, "--wait"), r.Wait, describeTimeout(err)))
 		case r.Try || ctx.Err() != nil || !errors.Is(err, sdk.ErrSessionExpired):
 			return nothing, err
 		}

@@ -123,8 +123,8 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 			s.Wait = most
 			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
-		if exitCodeOf(w.err) != exitNotAcquired {
-			t.Fatalf("conch lock --wait %v ended with %v; want exit code %d", most, w, exitNotAcquired)
+		if exitCodeOf(w.err) != ExitNoCluster {
+			t.Fatalf("conch lock --wait %v ended with %v; want exit code %d", most, w, ExitNoCluster)
 		}
 		if w.took < most || w.took > most+2*waitTimeoutSlack {
 			t.Errorf("with --wait %v: the wait took %v, want %v to %v", most, w.took, most, most+2*waitTimeoutSlack)
@@ -143,6 +143,19 @@ func TestLockWaitContinuesThroughClusterOutageUntilWaitLimit(t *testing.T) {
 	}
 }
 
+// The cluster's clock stands still in an outage, so its own timeout comes too late after one.
+func TestTimeoutInWorkingClusterIsNoOutage(t *testing.T) {
+	w := runWait(t, time.Hour, func(s *waitSetup) {
+		s.c.Claim("x")
+		s.c.Freeze()
+		s.Wait = time.Minute
+		scheduleOutage(s.c, 5*time.Second, 3*time.Second)
+	})
+	if exitCodeOf(w.err) != exitNotAcquired || IsOutage(w.err) {
+		t.Errorf("conch lock --wait 1m ended with %v; want exit code %d, and no outage", w, exitNotAcquired)
+	}
+}
+
 // TestRequeuedRequestWaitsOnlyForRemainingWaitTime checks that a request that is queued again waits only for the remainder of --wait.
 func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -153,8 +166,8 @@ func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
 		})
-		if code := exitCodeOf(err); code != 0 {
-			t.Errorf("acquireWithRetry returned %v with exit code %d, want 0", err, code)
+		if code := exitCodeOf(err); code != ExitNoCluster {
+			t.Errorf("acquireWithRetry returned %v with exit code %d, want %d", err, code, ExitNoCluster)
 		}
 		want := []time.Duration{time.Minute, 35*time.Second - minRetryBackoff, 10*time.Second - 3*minRetryBackoff}
 		if !slices.Equal(waits, want) {
