@@ -79,7 +79,7 @@ func acquireWithRetry[T any](
 		return nothing, err
 	}
 	p.resetStatusTimer() // Connecting may have taken a long time.
-	claimCtx := ctx // The client limits a queued request itself, and knows whether its timeout has expired in an outage.
+	claimCtx := ctx      // The client limits a queued request itself, and knows whether its timeout has expired in an outage.
 	if r.Try || r.HasWait {
 		timeout := a.Timeout
 		if r.HasWait {
