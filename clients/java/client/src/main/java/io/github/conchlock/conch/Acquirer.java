@@ -97,13 +97,10 @@ final class Acquirer {
     }
   }
 
-  /** A caller that waits outlasts an outage. Its timeout then ends the next claim. */
+  /** A caller that waits outlasts its session, unless an operator has ended the session. Its timeout then ends the next claim. */
   private static boolean mayQueueAgain(Claim claim, ConchException error) {
     synchronized (claim.core) {
-      // Before its deadline, a session ends only if an operator says so.
-      boolean hasExpired = claim.session != null && error.is(Code.SESSION_OVER)
-          && (Clock.now() >= claim.session.deadline || !claim.session.confirmed);
-      return hasExpired && claim.spec.waitMillis() != 0;
+      return error.is(Code.SESSION_OVER) && claim.session != null && !claim.session.wasEndedByOperator && claim.spec.waitMillis() != 0;
     }
   }
 

@@ -1,6 +1,5 @@
 package io.github.conchlock.conch;
 
-import java.net.InetSocketAddress;
 import java.net.SocketTimeoutException;
 import java.util.HashSet;
 import java.util.Set;
@@ -24,11 +23,12 @@ final class Attempts {
     this.transport = transport;
   }
 
-  boolean isRunning(InetSocketAddress address) {
-    return running.stream().anyMatch(connection -> connection.address.equals(address));
+  boolean isRunning(Route route) {
+    return running.stream().anyMatch(connection -> connection.route.equals(route));
   }
 
-  void start(Connection connection, boolean isStandby) {
+  void start(Route route, boolean isStandby) {
+    Connection connection = new Connection(route, transport.waitClock.newSocket());
     core.workers.run(() -> run(connection, isStandby));
     running.add(connection);
     unanswered++;
@@ -40,6 +40,7 @@ final class Attempts {
 
   private void run(Connection connection, boolean isStandby) {
     Throwable failure = null;
+    transport.waitClock.beginWork();
     try {
       connection.handshake(core.config, isStandby, response -> {
         transport.noteContact();
@@ -52,6 +53,7 @@ final class Attempts {
     } catch (Exception | Error e) {
       failure = e;
     }
+    transport.waitClock.endWork();
     synchronized (core) {
       running.remove(connection);
       if (!(failure instanceof SocketTimeoutException)) {

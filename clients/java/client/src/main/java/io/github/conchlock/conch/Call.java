@@ -22,6 +22,7 @@ final class Call {
   /** The ID on the current connection; 0 unless the request is in flight. */
   long id;
   int attempts;
+  /** When the call began, on the {@link WaitClock}. */
   long startedAt;
   long sentAt;
   /** How much longer than usual the response may take, because the request is large. */

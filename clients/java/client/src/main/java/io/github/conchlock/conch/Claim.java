@@ -55,9 +55,9 @@ final class Claim {
   CompletableFuture<Void> lossLogged = CompletableFuture.completedFuture(null);
   /** When the holder learned of a loss that it had not asked for. */
   volatile long lostAt = Clock.NEVER;
-  /** When the loss of an inner lock last interrupted work under this lock. */
-  volatile long innerLostAt = Clock.NEVER;
-  /** When the last loss occurred before the holder's function ended with an exception. */
+  /** When work under this lock was last cancelled: by a loss, the closing of a client or an interrupt, also in an inner lock. */
+  volatile long cancelledAt = Clock.NEVER;
+  /** When the last cancellation occurred before the holder's function ended with an exception. */
   long interruptedAt = Clock.NEVER;
   /** When the timer releases a lock whose function has ended, but whose work may still run. */
   long releaseAt = Clock.NEVER;
@@ -72,7 +72,7 @@ final class Claim {
   private boolean queued;
   private Release release; // null until the caller gives the claim up
 
-  /** isRepeat says that the claim replaces a claim whose session has expired. It then waits for the cluster for all of its wait. */
+  /** isRepeat says that the claim replaces a claim whose session is gone. It then waits for the cluster for all of its wait. */
   Claim(Core core, ClaimSpec spec, boolean isRepeat) {
     this.core = core;
     this.spec = spec;
@@ -251,13 +251,17 @@ final class Claim {
     return ended.isDone() || !granted.isDone() ? Clock.NEVER : deadline();
   }
 
-  /** The cluster enforces the timeout of a wait, but its time stands still in an outage, so the client counts too. */
+  /**
+   * The cluster enforces the timeout of a wait, but its time stands still in an outage, so the client counts too. The client reports
+   * that the lock is held only if it can reach the cluster, and the claim is still queued there.
+   */
   private void tickWait(long now) {
-    boolean hasWaited = queued || isRepeat;
-    if (now >= waitDeadline && core.transport.health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS) {
-      end(core.transport.unavailable(hasWaited ? Code.WAIT_TIMED_OUT : Code.UNAVAILABLE));
-    } else if (hasWaited && grant == null && now >= waitDeadline + Transport.SILENCE_TIMEOUT_MILLIS) {
+    HealthCheck health = core.transport.health;
+    boolean isOverdue = (queued || isRepeat) && grant == null && now >= waitDeadline + Transport.SILENCE_TIMEOUT_MILLIS;
+    if (isOverdue && queued && session.isAttached() && health.isHealthySince(waitDeadline)) {
       end(new ConchException(Code.WAIT_TIMED_OUT, "the time for waiting is over"));
+    } else if (isOverdue || (now >= waitDeadline && health.outageMillis(now) >= Transport.SILENCE_TIMEOUT_MILLIS)) {
+      end(core.transport.unavailable(Code.UNAVAILABLE));
     } else if (candidateLog != null) {
       candidateLog.warnOfOutage(now);
     }
@@ -269,14 +273,14 @@ final class Claim {
       return;
     }
     ConchException reason = describeEnd(cause);
-    boolean isClosedInUse = user != null && wasDelivered() && cause.code().equals(ConchException.CLOSED);
+    boolean isClosedInUse = (user != null || awaitsDelayedRelease()) && wasDelivered() && cause.code().equals(ConchException.CLOSED);
     boolean isGivenUp = isClosing() || transferring || cause.code().equals(ConchException.CLOSED);
     if (wasDelivered() && !isGivenUp) {
       lostAt = Clock.now();
     }
     ended.complete(reason);
     if (session != null) {
-      session.renewing = isClosedInUse; // A lock must not change hands while its function still runs.
+      session.renewing = isClosedInUse; // A lock must not change hands while its work may still run.
       session.abandonRequests(reason);
     }
     if (!wasDelivered()) {
@@ -307,7 +311,7 @@ final class Claim {
     return release;
   }
 
-  /** Leaves the release to the timer, one lock delay after the loss, if a loss has interrupted the holder's function. */
+  /** Leaves the release to the timer, one lock delay after the cancellation, if that has ended the holder's function with an exception. */
   void delayReleaseIfInterrupted() {
     if (interruptedAt == Clock.NEVER || isClosing()) {
       return;
@@ -324,6 +328,11 @@ final class Claim {
   /** Reports whether the lock keeps its place for the lock delay, although its function has ended. */
   boolean awaitsDelayedRelease() {
     return releaseAt != Clock.NEVER && !isClosing();
+  }
+
+  /** Returns when the delayed release begins or began, or NEVER if the release has no delay. */
+  long delayedReleaseAt() {
+    return releaseAt == Clock.NEVER || release == null ? releaseAt : release.startedAt;
   }
 
   /** Is release for a caller that has stopped waiting, and has not used the lock. */

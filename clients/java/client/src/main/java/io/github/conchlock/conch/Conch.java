@@ -24,7 +24,8 @@ import java.util.Optional;
  * }</pre>
  *
  * <p>A call throws {@link ConchException} if the cluster rejects it, if no node responds for 5 s, or if the cluster has no leader for
- * 30 s. A queued lock request outlasts an outage, up to its own time limit. An interrupt ends a wait, and withdraws its request.
+ * 30 s. A queued lock request outlasts an outage, up to its own time limit, and then fails with the code UNAVAILABLE. An interrupt ends a
+ * wait, and withdraws its request.
  *
  * <p>Any thread may wait, including a virtual thread. A ForkJoinPool replaces a thread that waits for the cluster, up to the pool's limit
  * of threads. Beyond that limit, the pool's other tasks stay queued until a wait ends.
@@ -32,7 +33,7 @@ import java.util.Optional;
 public final class Conch implements AutoCloseable {
   private static final int MAX_OPERATOR_LENGTH = 128;
 
-  private final Core core;
+  final Core core;
 
   /**
    * A function that runs under a lease.
@@ -119,8 +120,9 @@ public final class Conch implements AutoCloseable {
 
   /**
    * Waits for a lock, runs the task on the current thread, and releases the lock. If the lock is lost, the thread is interrupted. That
-   * interrupt is cleared when the task ends. If the task then returns, the next holder starts at once. If the task throws, the next holder
-   * starts one lock delay after the loss, because work in other threads or processes may still run.
+   * interrupt is cleared when the task ends. If the task throws after a cancellation (a loss, an interrupt or {@link #close}), the next
+   * holder starts one lock delay after the cancellation, because work in other threads or processes may still run. Otherwise the next
+   * holder starts as soon as the task ends.
    *
    * @throws NotGrantedException if the time for waiting is over
    * @throws LockLostException if the lock was lost before the task ended; an exception of the task is then suppressed. The loss of an
@@ -188,10 +190,11 @@ public final class Conch implements AutoCloseable {
   /**
    * Runs the job on the current thread, unless it already ran in this period on any machine. The job shares its lock and history with
    * {@code conch once}. An exception of the job is recorded as exit code 1, and rethrown. A loss of the lock interrupts the job.
-   * If the cluster is unavailable, the call waits for up to the job's grace time, which by default is at most 10 minutes.
+   * If the cluster is unavailable, the call waits for up to the job's grace time, which by default is at most 10 minutes. It waits
+   * as long to record the result of a job that has ended under its lock.
    *
    * @throws NotGrantedException if the previous period's run outlasts this period
-   * @throws LockLostException if the job has lost its lock
+   * @throws LockLostException if the job has lost its lock before it ended
    * @throws ConchException with the code CLOCK_SKEW if a wrong clock has moved the call into another period
    */
   public <E extends Exception> JobResult once(String name, Schedule schedule, JobOptions options, Job<E> job)
@@ -243,6 +246,7 @@ public final class Conch implements AutoCloseable {
    * Closes the client. Waits and later calls fail with the code CLOSED, watches end, and leases are lost with that code. Leases from
    * lock and elect are released now, unless they have the option outliveClient. The lock of a running function or a {@link FencedLock}
    * stays held, and is renewed, until the function returns or the thread unlocks. This method waits for that for up to 5 s.
+   * If a cancelled function has thrown an exception, the method also waits until its lock delay is over, and ignores interrupts.
    * When it returns, every waiting request has been withdrawn, or a logged warning has named its lock.
    */
   @Override

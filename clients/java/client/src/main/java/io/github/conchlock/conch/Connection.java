@@ -12,7 +12,6 @@ import io.github.conchlock.conch.internal.api.WhoAmIRequest;
 import java.io.EOFException;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
-import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketException;
 import java.security.cert.CertificateException;
@@ -51,7 +50,7 @@ final class Connection {
       + "or set CONCH_ENDPOINTS to HOST:PORT, without CONCH_URL or CONCH_CACERT";
 
   final Endpoint endpoint;
-  final InetSocketAddress address;
+  final Route route;
   /** The node's response to Hello; null before the handshake. */
   HelloResponse hello;
   /** The Raft leader that the node has last named. */
@@ -59,7 +58,7 @@ final class Connection {
   /** The text of the certificate file that identifies this connection; empty if a token does, or if there is no such file. */
   String certificate = "";
 
-  private final Socket socket = new Socket(java.net.Proxy.NO_PROXY);
+  private final Socket socket;
   /** Holds at most the pending calls, and the keep-alives until the transport gives a silent connection up. */
   private final Deque<Request> outbox = new ArrayDeque<>();
   private Drpc drpc;
@@ -82,9 +81,10 @@ final class Connection {
     return isNotTls || cause.getCause() instanceof CertificateException;
   }
 
-  Connection(Endpoint endpoint, InetSocketAddress address) {
-    this.endpoint = endpoint;
-    this.address = address;
+  Connection(Route route, Socket socket) {
+    this.route = route;
+    this.socket = socket;
+    endpoint = route.endpoint();
   }
 
   /** Returns a linearizable read that needs no permission. Only a node with a quorum responds to it without a retryable error. */
@@ -119,12 +119,12 @@ final class Connection {
     } catch (RuntimeException e) { // The files are probably being renewed.
       throw new IOException("the access token or the certificate is unavailable: " + e.getMessage(), e);
     }
-    if (!credential.isEmpty() && tls == null && !config.insecure && !address.getAddress().isLoopbackAddress()) {
+    if (!credential.isEmpty() && tls == null && !config.insecure && !route.address().getAddress().isLoopbackAddress()) {
       throw ConchException.invalid("the access token is not sent to " + endpoint + " without TLS: set CONCH_CACERT, or CONCH_INSECURE=1");
     }
     socket.setTcpNoDelay(true);
     socket.setSoTimeout(TIMEOUT_MILLIS);
-    socket.connect(address, TIMEOUT_MILLIS);
+    socket.connect(route.address(), TIMEOUT_MILLIS);
     Socket stream = tls == null ? socket : secure(tls, config.hasClusterKey, isStandby);
     drpc = new Drpc(stream.getInputStream(), stream.getOutputStream());
     try {

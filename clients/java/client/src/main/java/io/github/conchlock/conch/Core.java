@@ -62,11 +62,16 @@ final class Core {
   }
 
   /** Starts a request that belongs to no session. */
-  synchronized CompletableFuture<Response> request(Request.Builder request, boolean atMostOnce) {
+  CompletableFuture<Response> request(Request.Builder request, boolean atMostOnce) {
+    return request(request, atMostOnce, Transport.LEADERLESS_TIMEOUT_MILLIS);
+  }
+
+  /** Starts a request that belongs to no session, and fails after timeoutMillis at the latest. */
+  synchronized CompletableFuture<Response> request(Request.Builder request, boolean atMostOnce, long timeoutMillis) {
     checkOpen();
     CompletableFuture<Response> response = new CompletableFuture<>();
     Call call = new Call(request, response::complete, response::completeExceptionally);
-    call.timeoutMillis = Transport.LEADERLESS_TIMEOUT_MILLIS;
+    call.timeoutMillis = timeoutMillis;
     call.atMostOnce = atMostOnce;
     transport.send(call);
     return response;
@@ -103,7 +108,7 @@ final class Core {
       List.copyOf(watches).forEach(Watch::close);
       for (Claim claim : List.copyOf(claims)) {
         claim.onClientClosed();
-        if (claim.user != Thread.currentThread() && !claim.awaitsDelayedRelease() && !shutDown) {
+        if (claim.user != Thread.currentThread() && !shutDown) {
           pending.add(claim);
         }
       }
@@ -111,12 +116,24 @@ final class Core {
     }
     CompletableFuture<?>[] finished = pending.stream().map(claim -> claim.finished).toArray(CompletableFuture<?>[]::new);
     Futures.joinDone(CompletableFuture.allOf(finished), CLOSE_TIMEOUT_MILLIS);
+    pending.forEach(this::awaitDelayedRelease);
     synchronized (this) {
       shutDownIfUnused(Clock.now());
       pending.removeIf(claim -> claim.finished.isDone() || claim.wasDelivered() || !claim.mayBeInCluster());
     }
     // The waiting threads get the same text, but the JVM may exit before they run.
     pending.forEach(claim -> warnBeforeExit(claim.spec.describeLeftBehind()));
+  }
+
+  /** Waits out the lock delay of cancelled work. If the JVM exited first, the next holder would wait until the session expires. */
+  private void awaitDelayedRelease(Claim claim) {
+    long releaseAt;
+    synchronized (this) {
+      releaseAt = claim.delayedReleaseAt();
+    }
+    if (releaseAt != Clock.NEVER) {
+      Futures.joinDone(claim.finished, releaseAt + CLOSE_TIMEOUT_MILLIS - Clock.now());
+    }
   }
 
   /** Logs a warning. In a shutdown hook it also prints the warning, because java.util.logging removes its handlers then. */

@@ -21,12 +21,14 @@ import java.util.stream.Stream;
 
 /**
  * Finds a node with a quorum. It tries each address of each endpoint in order, and starts the next attempt when one fails or is slow.
- * The first attempt that succeeds wins. An address gets one attempt at a time, unless it may be a load balancer.
+ * The first attempt that succeeds wins. A {@link Route} gets one attempt at a time, unless it may be a load balancer.
  */
 final class Dialer {
   static final long MIN_STAGGER_MILLIS = 250;
   static final long MAX_STAGGER_MILLIS = 1_000;
   private static final long STANDBY_STAGGER_MILLIS = Connection.TIMEOUT_MILLIS / 2;
+  /** Keeps the search from spinning while its clock stands still. */
+  private static final long MIN_POLL_MILLIS = 10;
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 500;
   private static final long REJECTION_PAUSE_MILLIS = 1_000;
@@ -37,9 +39,10 @@ final class Dialer {
 
   private final Core core;
   private final Transport transport;
+  private final WaitClock clock;
   private final List<Endpoint> endpoints;
-  /** The address of the latest connection, which is tried last; null if there is none. */
-  private final InetSocketAddress avoided;
+  /** The route of the latest connection, which is tried last; null if there is none. */
+  private final Route avoided;
   /** The search is for a standby: it tries the nodes once, in random order, and its failures concern no call. */
   private final boolean forStandby;
   /** The lookups whose results no round has used yet, by name. Only the thread of the rounds uses the map. */
@@ -55,10 +58,11 @@ final class Dialer {
   private volatile Endpoint wrongKeyAt;
   private int startedAttempts; // Only the thread of the rounds uses the count.
 
-  Dialer(Core core, List<Endpoint> endpoints, InetSocketAddress avoided, boolean forStandby) {
+  Dialer(Core core, List<Endpoint> endpoints, Route avoided, boolean forStandby) {
     this.core = core;
     this.endpoints = endpoints;
     transport = core.transport;
+    clock = transport.waitClock;
     this.avoided = avoided;
     this.forStandby = forStandby;
   }
@@ -112,18 +116,18 @@ final class Dialer {
   }
 
   private void searchUntilStopped(long staggerMillis) throws InterruptedException {
-    long began = Clock.now();
+    long began = clock.now();
     for (int round = 1; !isStopped(); round++) {
       long pauseMillis;
       long extraAttemptsAt = needsBalancerAttempts() ? began + staggerMillis : Clock.NEVER;
-      if (Clock.now() >= extraAttemptsAt) {
-        long nextRoundAt = Clock.now() + BALANCER_STAGGER_MILLIS;
+      if (clock.now() >= extraAttemptsAt) {
+        long nextRoundAt = clock.now() + BALANCER_STAGGER_MILLIS;
         runRound(BALANCER_STAGGER_MILLIS, true);
-        pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - Clock.now();
+        pauseMillis = isRejected ? retryAfterMillis : nextRoundAt - clock.now();
       } else {
-        runRound(Math.min(readStepMillis(), extraAttemptsAt - Clock.now()), false);
+        runRound(Math.min(readStepMillis(), extraAttemptsAt - clock.now()), false);
         long jitterMillis = Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS));
-        pauseMillis = retryAfterMillis + Math.min(jitterMillis, extraAttemptsAt - Clock.now());
+        pauseMillis = retryAfterMillis + Math.min(jitterMillis, extraAttemptsAt - clock.now());
       }
       synchronized (core) {
         if (wrongKeyAt != null && !isStopped()) {
@@ -154,20 +158,20 @@ final class Dialer {
   }
 
   private void runRound(long staggerMillis, boolean isExtra) throws InterruptedException {
-    List<Connection> last = new ArrayList<>();
+    List<Route> last = new ArrayList<>();
     // Each name is resolved only when its turn comes, so that a slow name delays no earlier endpoint.
     for (Endpoint endpoint : order(Stream.concat(redirects.stream(), endpoints.stream()).distinct().toList())) {
       for (InetAddress host : order(resolve(endpoint, staggerMillis))) {
-        Connection connection = new Connection(endpoint, new InetSocketAddress(host, endpoint.port()));
-        if (!connection.address.equals(avoided)) {
-          launch(connection, staggerMillis, isExtra);
+        Route route = new Route(endpoint, new InetSocketAddress(host, endpoint.port()));
+        if (!route.equals(avoided)) {
+          launch(route, staggerMillis, isExtra);
         } else if (!forStandby || core.config.endpoints.size() == 1) {
-          last.add(connection);
+          last.add(route);
         }
       }
     }
-    for (Connection connection : last) {
-      launch(connection, staggerMillis, isExtra);
+    for (Route route : last) {
+      launch(route, staggerMillis, isExtra);
     }
   }
 
@@ -214,19 +218,23 @@ final class Dialer {
     return lookup;
   }
 
-  /** Starts an attempt, or joins the running attempt at the same address, and waits until an attempt fails or is slow. */
-  private void launch(Connection connection, long staggerMillis, boolean isExtra) throws InterruptedException {
+  /** Starts an attempt, or joins the running attempt on the same route, and waits until an attempt fails or its node is slow. */
+  private void launch(Route route, long staggerMillis, boolean isExtra) throws InterruptedException {
     synchronized (core) {
       if (isStopped()) {
         return;
       }
       failures.drainPermits();
-      if (isExtra || !transport.attempts.isRunning(connection.address)) {
+      if (isExtra || !transport.attempts.isRunning(route)) {
         startedAttempts++;
-        transport.attempts.start(connection, forStandby);
+        transport.attempts.start(route, forStandby);
       }
     }
-    failures.tryAcquire(staggerMillis, TimeUnit.MILLISECONDS);
+    long slowAt = clock.now() + staggerMillis;
+    boolean hasFailed = false;
+    while (!hasFailed && clock.now() < slowAt) {
+      hasFailed = failures.tryAcquire(Math.max(MIN_POLL_MILLIS, slowAt - clock.now()), TimeUnit.MILLISECONDS);
+    }
   }
 
   /** The caller holds the lock of the core. */

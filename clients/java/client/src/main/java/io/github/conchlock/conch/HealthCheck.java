@@ -34,6 +34,11 @@ final class HealthCheck {
     return now - outageSince;
   }
 
+  /** Reports whether a node has shown a quorum at or after the time, and no outage has begun since. */
+  boolean isHealthySince(long time) {
+    return transport.isConnected() && healthyAt >= time && outageSince == Clock.NEVER;
+  }
+
   void reset() {
     probeId = 0;
     repeatAt = Clock.NEVER;

@@ -8,11 +8,14 @@ import io.github.conchlock.conch.internal.api.PlanRunRequest;
 import io.github.conchlock.conch.internal.api.PlanRunResponse;
 import io.github.conchlock.conch.internal.api.PutOp;
 import io.github.conchlock.conch.internal.api.Request;
+import io.github.conchlock.conch.internal.api.Response;
 import io.github.conchlock.conch.internal.api.TxnRequest;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Function;
+import java.util.function.Predicate;
 
 /** One call of {@link Conch#once}. It follows the cluster's plans, as "Periodic jobs" in docs/wire-protocol.md describes. */
 final class JobCall<E extends Exception> {
@@ -86,13 +89,17 @@ final class JobCall<E extends Exception> {
         core.workers.log(Level.DEBUG, "the job's lock is held: " + e.getMessage());
         return;
       } catch (ConchException e) {
-        if (!e.isRetryable() || core.transport.hasTlsMismatch || Clock.now() + OUTAGE_PAUSE_MILLIS >= giveUpAt) {
+        if (!mayWaitForCluster(e, giveUpAt)) {
           throw e;
         }
         retryLog.warn("job " + spec.name() + ": waiting for the cluster", e);
       }
       core.sleep(OUTAGE_PAUSE_MILLIS);
     }
+  }
+
+  private boolean mayWaitForCluster(ConchException error, long giveUpAt) {
+    return error.isRetryable() && !core.transport.hasTlsMismatch && Clock.now() + OUTAGE_PAUSE_MILLIS < giveUpAt;
   }
 
   /** Returns how long the call waits for an unavailable cluster: the grace time, or by default at most half a period. */
@@ -137,6 +144,7 @@ final class JobCall<E extends Exception> {
 
   private PlanRunResponse runJob(PlanRunResponse plan) {
     ownRun = JobRun.of(plan.getRun());
+    long life = readLife();
     long startedAt = Clock.now();
     failure = null;
     try {
@@ -156,7 +164,7 @@ final class JobCall<E extends Exception> {
     }
     request.setEnded(true).setExitCode(failure == null ? 0 : 1).setDurationMs(Clock.now() - startedAt);
     try {
-      PlanRunResponse next = plan();
+      PlanRunResponse next = recordResult(life);
       return mayRetry && failure != null ? next : done;
     } catch (ConchException e) {
       Core.LOG.log(Level.WARNING, "job {0}: the result was not recorded, so the run counts as lost: {1}", spec.name(), e.getMessage());
@@ -167,6 +175,53 @@ final class JobCall<E extends Exception> {
     }
   }
 
+  /**
+   * Records the result of a run that has ended under its lock, and waits through an outage. The write needs neither the lock nor its
+   * session: the plan changes only the run with this token, and a later attempt changes the key's revision. The lock stays unreleased
+   * meanwhile, so that no other caller repeats the run first. life is the incarnation of the cluster that has granted the token.
+   */
+  private PlanRunResponse recordResult(long life) {
+    long giveUpAt = Clock.now() + Math.max(outageWaitMillis(), spec.ttlMillis());
+    Function<Request.Builder, Response> send = message -> {
+      long timeoutMillis = Math.min(giveUpAt - Clock.now(), Transport.LEADERLESS_TIMEOUT_MILLIS);
+      Response response = Futures.join(core.request(message, false, timeoutMillis));
+      if (readLife() != life) { // Another run may have the same token there.
+        throw new ConchException(Code.SESSION_OVER, "the cluster was rebuilt");
+      }
+      return response;
+    };
+    for (boolean isFirst = true; ; isFirst = false) {
+      try {
+        return plan(send, write -> send.apply(Request.newBuilder().setTxn(write)).getTxn().getSucceeded());
+      } catch (ConchException e) {
+        if (!mayWaitForCluster(e, giveUpAt) || Interrupts.hasCaused(failure)) {
+          throw e;
+        }
+        if (isFirst) {
+          core.workers.log(Level.WARNING,
+              "job " + spec.name() + " finished; waiting for the cluster to record its result: " + e.getMessage());
+        }
+        pauseUnlessInterrupted(e);
+      }
+    }
+  }
+
+  /** An interrupt ends the tries with the outage's error, and its flag stays set. */
+  private void pauseUnlessInterrupted(ConchException outage) {
+    try {
+      core.sleep(OUTAGE_PAUSE_MILLIS);
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw outage;
+    }
+  }
+
+  private long readLife() {
+    synchronized (core) {
+      return core.transport.life();
+    }
+  }
+
   private PlanRunResponse waitForLock(PlanRunResponse plan) throws InterruptedException {
     release();
     core.sleep(plan.getDelayMs());
@@ -174,8 +229,9 @@ final class JobCall<E extends Exception> {
       hold(Acquirer.acquire(core, spec.withWait(plan.getWaitMs()), Thread.currentThread(), CHECK_INTERVAL_MILLIS, this::checkStillDue));
     } catch (NothingToRun e) {
       return e.plan;
-    } catch (NotGrantedException e) {
-      if (failure == null) {
+    } catch (ConchException e) {
+      boolean hasTimedOut = e instanceof NotGrantedException || e.is(Code.UNAVAILABLE);
+      if (failure == null || !hasTimedOut) {
         throw e;
       }
       return PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
@@ -183,13 +239,19 @@ final class JobCall<E extends Exception> {
     return plan();
   }
 
-  /** Asks for the next step, and writes its record. It ignores interrupts, so that a run that has ended is recorded. */
+  /** Asks for the next step, and writes its record only while the lock is held. */
   private PlanRunResponse plan() {
+    return plan(message -> Futures.join(core.request(message, false)),
+        write -> Futures.join(lease.writeFenced(Op.newBuilder().setTxn(write))).getTxn().getResults(0).getTxn().getSucceeded());
+  }
+
+  /** Asks for the next step, and writes its record. commit reports false if the record has changed since the plan was made. */
+  private PlanRunResponse plan(Function<Request.Builder, Response> ask, Predicate<TxnRequest.Builder> commit) {
     for (int attempt = 0; attempt < MAX_RECORD_ATTEMPTS; attempt++) {
       request.setCalledUnixMs(System.currentTimeMillis()).setToken(lease == null ? 0 : lease.token());
-      PlanRunResponse plan = ask();
+      PlanRunResponse plan = ask.apply(Request.newBuilder().setPlanRun(request)).getPlanRun();
       request.setState(plan.getState());
-      if (plan.getRecord().isEmpty() || writeRecord(plan)) {
+      if (plan.getRecord().isEmpty() || commit.test(writeIfUnchanged(plan))) {
         skewMillis = skewMillis == 0 ? plan.getSkewMs() : skewMillis;
         return plan;
       }
@@ -197,17 +259,11 @@ final class JobCall<E extends Exception> {
     throw new ConchException(Code.UNAVAILABLE, "job " + spec.name() + ": another client keeps changing the key once/" + spec.name());
   }
 
-  private PlanRunResponse ask() {
-    return Futures.join(core.request(Request.newBuilder().setPlanRun(request), false)).getPlanRun();
-  }
-
-  /** Reports false if the record has changed since the plan was made. */
-  private boolean writeRecord(PlanRunResponse plan) {
+  private TxnRequest.Builder writeIfUnchanged(PlanRunResponse plan) {
     ByteString key = ByteString.copyFromUtf8("once/" + spec.name());
-    TxnRequest.Builder ifUnchanged = TxnRequest.newBuilder()
+    return TxnRequest.newBuilder()
         .addCompares(Compare.newBuilder().setTarget(Compare.Target.MOD).setKey(key).setNumber(plan.getModRevision()))
         .addSuccess(Op.newBuilder().setPut(PutOp.newBuilder().setKey(key).setValue(plan.getRecord())));
-    return Futures.join(lease.writeFenced(Op.newBuilder().setTxn(ifUnchanged))).getTxn().getResults(0).getTxn().getSucceeded();
   }
 
   private JobResult finish(PlanRunResponse plan) throws E {

@@ -2,7 +2,6 @@ package io.github.conchlock.conch;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.stream.LongStream;
 
 /** Runs a function under a lease on the current thread, and interrupts the thread if the lease is lost. */
 final class LockScope {
@@ -58,10 +57,10 @@ final class LockScope {
     try {
       result = work.call(lease);
     } catch (Error e) {
-      scope.noteInterruption();
+      scope.noteInterruption(e);
       throw e;
     } catch (Exception e) {
-      scope.noteInterruption();
+      scope.noteInterruption(e);
       boolean isForeignInterrupt = e instanceof InterruptedException && !scope.ownsInterrupt;
       LockLostException loss = scope.findLoss();
       if (loss == null || (e instanceof LockLostException && e.getMessage().equals(loss.getMessage()))) {
@@ -89,9 +88,7 @@ final class LockScope {
       claim.ended.thenRun(() -> {
         if (running && !claim.wasReleasedWhileHeld && !claim.transferring) {
           lost = true;
-          if (claim.lostAt != Clock.NEVER) {
-            reportLossToOuter(claim.lostAt);
-          }
+          noteCancellation();
           ownsInterrupt = !thread.isInterrupted();
           if (ownsInterrupt && thread == Thread.currentThread()) {
             thread.interrupt();
@@ -111,24 +108,36 @@ final class LockScope {
   }
 
   /**
-   * An exception after a loss does not show that the work has stopped: the interrupt may only have ended the wait for a child process
-   * or another thread. The loss of an enclosing or inner lock interrupts the same work.
+   * An exception after a cancellation does not show that the work has stopped: the interrupt may only have ended the wait for a child
+   * process or another thread. The cancellation of an enclosing or inner lock's function interrupts the same work.
    */
-  private void noteInterruption() {
-    LongStream losses = enclosingClaims().stream().filter(held -> held.involuntaryLoss() != null).mapToLong(held -> held.lostAt);
-    long lostAt = LongStream.concat(losses, LongStream.of(claim.innerLostAt)).filter(time -> time != Clock.NEVER).max().orElse(Clock.NEVER);
+  private void noteInterruption(Throwable failure) {
+    boolean isOwnInterrupt = false;
+    List<Claim> cancelled = new ArrayList<>(List.of(claim));
+    for (LockScope scope = this; scope != null; scope = scope.outer) {
+      synchronized (scope.claim.core) {
+        scope.claim.expireIfDue(Clock.now());
+        isOwnInterrupt |= scope.ownsInterrupt;
+      }
+      if (scope.lost) {
+        cancelled.add(scope.claim);
+      }
+    }
+    if (!isOwnInterrupt && Interrupts.hasCaused(failure)) {
+      noteCancellation(); // Java does not tell when the application interrupted the thread, so the latest possible time counts.
+    }
+    long cancelledAt = cancelled.stream().mapToLong(held -> held.cancelledAt).filter(time -> time != Clock.NEVER).max().orElse(Clock.NEVER);
     synchronized (claim.core) {
-      claim.interruptedAt = lostAt;
+      claim.interruptedAt = cancelledAt;
     }
   }
 
-  /** Tells the locks that enclose this scope, or that the option under names, that a loss interrupts work under them. */
-  private void reportLossToOuter(long lostAt) {
+  /** Tells this scope's lock, the locks that enclose it, and those that the option under names, that work under them is cancelled now. */
+  private void noteCancellation() {
+    long now = Clock.now();
     for (LockScope scope = this; scope != null; scope = scope.outer) {
-      scope.claim.spec.heldClaims().forEach(named -> named.innerLostAt = lostAt);
-      if (scope != this) {
-        scope.claim.innerLostAt = lostAt;
-      }
+      scope.claim.cancelledAt = now;
+      scope.claim.spec.heldClaims().forEach(named -> named.cancelledAt = now);
     }
   }
 

@@ -26,6 +26,8 @@ final class Session {
   long renewAt;
   boolean renewing = true;
   boolean ended;
+  /** The cluster has reported that an operator ended the session. */
+  boolean wasEndedByOperator;
 
   private final Core core;
   private final ByteString nonce;

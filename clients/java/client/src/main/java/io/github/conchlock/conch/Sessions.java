@@ -112,7 +112,10 @@ final class Sessions {
       String why = ("its session has ended: " + Predecessor.nameOf(ended.getReason()) + " " + ended.getMessage()).strip();
       // Without a reason, the event answers a keep-alive. A pending attach gets the same answer, and also confirms the holder's stop.
       find(ended.getSession()).filter(session -> session.isAttached() || ended.getReason() != EndReason.END_NONE)
-          .ifPresent(session -> session.end(why));
+          .ifPresent(session -> {
+            session.wasEndedByOperator = ended.getReason() == EndReason.END_ENDED;
+            session.end(why);
+          });
     }
   }
 

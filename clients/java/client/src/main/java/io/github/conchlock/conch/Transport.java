@@ -6,7 +6,6 @@ import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import java.lang.System.Logger.Level;
-import java.net.InetSocketAddress;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -25,6 +24,7 @@ final class Transport {
   private static final long MAX_RETRY_PAUSE_MILLIS = 100;
   private static final long MIN_RENEWAL_MILLIS = 250;
 
+  final WaitClock waitClock = new WaitClock();
   final HealthCheck health = new HealthCheck(this);
   final CredentialStatus credential;
   final Standby standby;
@@ -37,12 +37,12 @@ final class Transport {
   private final Map<Long, Call> inFlight = new HashMap<>();
   private Connection connection; // null while disconnected
   private Dialer dialer; // null unless the transport is looking for a node
-  private InetSocketAddress lastAddress;
+  private Route lastRoute;
   private long lastId = 2; // The handshake uses the IDs up to 2.
   private long life;
   private long dialAt;
   private long renewCredentialAt = Clock.NEVER;
-  private volatile long lastContactAt;
+  private volatile long lastContactAt; // on the wait clock
   private String lastProblem = "no response";
   /** A dial since the last connection has failed as {@link Connection#isTlsMismatch} describes. */
   volatile boolean hasTlsMismatch;
@@ -67,10 +67,10 @@ final class Transport {
       return;
     }
     call.transferMillis = Connection.maxTransferMillis(size);
-    call.startedAt = Clock.now();
+    call.startedAt = waitClock.now();
     calls.add(call);
     transmit(call);
-    if (connection == null && call.startedAt >= dialAt) {
+    if (connection == null && Clock.now() >= dialAt) {
       dial();
     }
   }
@@ -131,17 +131,19 @@ final class Transport {
   }
 
   void noteContact() {
-    lastContactAt = Clock.now();
+    waitClock.endStartup();
+    lastContactAt = waitClock.now();
   }
 
   /** Repeats calls, ends calls that have timed out, and checks the node. */
   void tick(long now) {
     long oldestSentAt = Clock.NEVER;
+    long waitClockNow = waitClock.now();
     for (Call call : List.copyOf(calls)) {
       if (!calls.contains(call)) {
         continue;
       }
-      if (hasTimedOut(call, now)) {
+      if (hasTimedOut(call, waitClockNow)) {
         fail(call, unavailable(call.atMostOnce && call.id != 0 ? Code.UNKNOWN_OUTCOME : Code.UNAVAILABLE));
       } else if (now >= call.resendAt) {
         transmit(call);
@@ -188,7 +190,7 @@ final class Transport {
   }
 
   Dialer newDialer(List<Endpoint> endpoints, boolean forStandby) {
-    return new Dialer(core, endpoints, lastAddress, forStandby);
+    return new Dialer(core, endpoints, lastRoute, forStandby);
   }
 
   boolean isDialing() {
@@ -250,7 +252,7 @@ final class Transport {
   }
 
   void onConnected(Connection next) {
-    if (lastAddress != null && (connection == null || dialer != null)) {
+    if (lastRoute != null && (connection == null || dialer != null)) {
       move.onFailover();
     }
     stopDialing();
@@ -258,7 +260,7 @@ final class Transport {
     disconnect("another node responds sooner");
     core.workers.log(Level.DEBUG, "connected to " + next.endpoint);
     connection = next;
-    lastAddress = next.address;
+    lastRoute = next.route;
     lastProblem = "no response";
     hasTlsMismatch = false;
     health.reset();
@@ -287,7 +289,7 @@ final class Transport {
 
   /** Fails the calls of a client that has never connected, after a round in which a node did not match the cluster key. */
   void onWrongKey(Endpoint endpoint) {
-    if (lastAddress == null) {
+    if (lastRoute == null) {
       lastProblem = endpoint + ": " + ClusterUrl.WRONG_KEY;
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, unavailable(Code.UNAVAILABLE)));
     }
@@ -334,6 +336,7 @@ final class Transport {
     calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, ConchException.closed()));
   }
 
+  /** now is a time of the wait clock. */
   private boolean hasTimedOut(Call call, long now) {
     boolean isSilent = now - Math.max(call.startedAt, lastContactAt) >= SILENCE_TIMEOUT_MILLIS;
     return !call.outlastsOutage() && (isSilent || now - call.startedAt >= call.timeoutMillis);

@@ -82,6 +82,9 @@ abstract class ClusterFixture {
   void disconnect() throws IOException {
     Thread.interrupted();
     logger.setFilter(null);
+    synchronized (conch.core) { // Otherwise close would wait out lock delays of up to an hour.
+      List.copyOf(conch.core.claims).stream().filter(Claim::awaitsDelayedRelease).forEach(Claim::release);
+    }
     conch.close();
     other.close();
     relay.close();

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -72,7 +73,7 @@ class ConfigTest {
   @Test
   void tokenIsNotSentWithoutTls() {
     // The wildcard address is no loopback address. The socket is closed, so no attempt connects to it.
-    Connection remote = new Connection(Endpoint.parse("node:1"), new InetSocketAddress(1));
+    Connection remote = new Connection(new Route(Endpoint.parse("node:1"), new InetSocketAddress(1)), new Socket());
     remote.close();
     ClientConfig.Builder config = ClientConfig.builder().credential(() -> "token");
     assertInvalid("without TLS", () -> remote.handshake(config.build(), false, ignored -> { }));

@@ -1,15 +1,23 @@
 package io.github.conchlock.conch;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.conchlock.conch.internal.api.Request;
 import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.SocketTimeoutException;
+import java.nio.channels.ClosedByInterruptException;
 import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
 
-/** When a holder that has lost its lock lets the next holder start. */
+/** When a holder whose work was cancelled lets the next holder start. */
 class ConfirmationTest extends ClusterFixture {
   private static final LockOptions LONG_DELAY = LockOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
 
@@ -102,11 +110,80 @@ class ConfirmationTest extends ClusterFixture {
     assertFalse(isFree(name));
   }
 
+  static List<Exception> signsOfAnInterrupt() {
+    return List.of(new InterruptedException(), new IllegalStateException(new IOException(new InterruptedException())),
+        new InterruptedIOException(), new ClosedByInterruptException());
+  }
+
+  @ParameterizedTest
+  @MethodSource("signsOfAnInterrupt")
+  void exceptionAfterAnInterruptKeepsTheLock(Exception failure) {
+    assertEquals(failure, assertThrows(Exception.class, () -> conch.withLock(name, LONG_DELAY, lease -> {
+      throw failure;
+    })));
+    assertFalse(isFree(name));
+  }
+
   @Test
-  void shutdownIsNoLoss() {
+  void anyExceptionOfAnInterruptedThreadKeepsTheLock() {
+    assertThrows(IOException.class, () -> conch.withLock(name, LONG_DELAY, lease -> {
+      Thread.currentThread().interrupt();
+      throw new IOException("a library has kept only the flag");
+    }));
+    assertTrue(Thread.interrupted());
+    assertFalse(isFree(name));
+  }
+
+  @Test
+  void interruptKeepsALeadershipAndTheLockOfAJob() {
+    ElectionOptions election = ElectionOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
+    assertThrows(InterruptedException.class, () -> conch.lead(name + "leader", "", election, leader -> interruptAndBlock()));
+    assertCode("HELD", () -> other.elect(name + "leader", "", ElectionOptions.builder().maxWait(Duration.ZERO).build()));
+    JobOptions job = JobOptions.builder().ttl(HOUR).lockDelay(HOUR).build();
+    Schedule yearly = Schedule.every(Duration.ofDays(366));
+    assertThrows(InterruptedException.class, () -> conch.once(name, yearly, job, (lease, run) -> interruptAndBlock()));
+    assertFalse(isFree(name));
+  }
+
+  private static void interruptAndBlock() throws InterruptedException {
+    Thread.currentThread().interrupt();
+    block();
+  }
+
+  @Test
+  void exceptionWithoutACancellationReleasesAtOnce() throws Exception {
+    conch.withLock(name + "outer", LONG_DELAY, outer -> {
+      assertCode("CLAIM_BROKEN", this::loseInnerLock); // This cancellation concerns no later lock.
+      assertThrows(SocketTimeoutException.class, () -> conch.withLock(name, LONG_DELAY, lease -> {
+        throw new SocketTimeoutException();
+      }));
+    });
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void closeWaitsOutTheLockDelayOfTheWorkThatItCancels() throws Exception {
+    CountDownLatch started = new CountDownLatch(1);
+    Background<Void> holder = start(() -> conch.callWithLock(name, LONG_TTL, lease -> {
+      started.countDown();
+      block();
+      return null;
+    }));
+    started.await();
+    long began = Clock.now();
+    conch.close();
+    long waitedMillis = Clock.now() - began;
+    relay.close();
+    assertEquals("CLOSED", holder.failure(LockLostException.class).code());
+    assertTrue(waitedMillis >= ClaimSpec.DEFAULT_LOCK_DELAY_MILLIS, "the work had " + waitedMillis + " ms to stop");
+    assertTrue(isFree(name));
+  }
+
+  @Test
+  void functionThatReturnsAfterCloseReleasesAtOnce() {
     assertCode("CLOSED", () -> conch.withLock(name, LONG_DELAY, lease -> {
       conch.close();
-      block();
+      assertThrows(InterruptedException.class, ClusterFixture::block);
     }));
     assertTrue(isFree(name));
   }

@@ -100,7 +100,7 @@ class LeaderMoveTest extends ClusterFixture {
     lease.put(name, "written through a new connection");
     synchronized (core) {
       core.transport.move.tick(Clock.now() + 5_000);
-      assertFalse(core.transport.move.wants(new Connection(Endpoint.parse(second.endpoint()), null)));
+      assertFalse(core.transport.move.wants(new Connection(new Route(Endpoint.parse(second.endpoint()), null), null)));
     }
     second.refusing = false;
     skip(35_000);

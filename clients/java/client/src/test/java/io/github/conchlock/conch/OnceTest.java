@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.EOFException;
+import java.io.IOException;
 import java.time.LocalTime;
 import java.time.Duration;
 import java.time.ZoneId;
@@ -13,6 +14,7 @@ import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
@@ -44,6 +46,61 @@ class OnceTest extends ClusterFixture {
       return false;
     });
     assertTrue(conch.once(name, YEARLY, (lease, run) -> lease.check()).ran());
+  }
+
+  /** Starts a job that succeeds as an outage begins, and returns when the call has outlasted its session. */
+  private Background<JobResult> finishJobInOutage() throws Exception {
+    CompletableFuture<Boolean> waiting = new CompletableFuture<>();
+    onMessage(message -> message.contains("to record its result"), record -> waiting.complete(true));
+    JobOptions options = JobOptions.builder().attempts(2).ttl(Duration.ofSeconds(2)).lockDelay(Duration.ZERO).build();
+    Background<JobResult> call = start(() -> conch.once(name, YEARLY, options, (lease, run) -> beginOutage()));
+    TestNode.await(() -> waiting.isDone() || call.task().isDone());
+    return call;
+  }
+
+  private void beginOutage() throws IOException {
+    relay.refusing = true;
+    relay.cut();
+  }
+
+  @Test
+  void resultIsRecordedAfterAnOutageAndBeforeTheRelease() throws Exception {
+    Background<JobResult> call = finishJobInOutage();
+    relay.takeOperations();
+    relay.refusing = false;
+    assertTrue(call.get().ran());
+    assertEquals(Optional.empty(), call.get().recordError());
+    String operations = relay.takeOperations();
+    assertTrue(operations.matches("(ATTACH_SESSION )?PLAN_RUN TXN.*"), operations);
+    assertFalse(other.once(name, YEARLY, JobOptions.builder().attempts(2).build(), NEVER_RUNS).ran());
+  }
+
+  @Test
+  void lateResultChangesNoLaterAttempt() throws Exception {
+    Background<JobResult> call = finishJobInOutage();
+    assertThrows(EOFException.class, () -> other.once(name, YEARLY, JobOptions.builder().attempts(2).build(), (lease, run) -> {
+      throw new EOFException();
+    }));
+    Optional<String> record = other.get("once/" + name);
+    relay.refusing = false;
+    assertTrue(call.get().ran());
+    assertEquals(record, other.get("once/" + name));
+  }
+
+  @Test
+  void interruptEndsTheWaitToRecordAResult() throws Exception {
+    Background<JobResult> call = finishJobInOutage();
+    call.thread().interrupt();
+    assertTrue(call.get().ran());
+    assertEquals("UNAVAILABLE", call.get().recordError().orElseThrow().code());
+  }
+
+  @Test
+  void graceTimeEndsTheWaitToRecordAResult() throws Exception {
+    JobOptions options = JobOptions.builder().grace(Duration.ofSeconds(2)).ttl(Duration.ofSeconds(2)).build();
+    JobResult result = conch.once(name, YEARLY, options, (lease, run) -> beginOutage());
+    assertTrue(result.ran());
+    assertEquals("UNAVAILABLE", result.recordError().orElseThrow().code());
   }
 
   @Test

@@ -51,11 +51,12 @@ final class Relay implements AutoCloseable {
   volatile CompletableFuture<Void> admission = CompletableFuture.completedFuture(null);
   /** The pause after each 16 KiB of a response, as on a slow link. */
   volatile long chunkPauseMillis;
+  /** The port of the node that serves new connections. */
+  volatile int nodePort;
   final AtomicInteger acceptedConnections = new AtomicInteger();
   final AtomicInteger openConnections = new AtomicInteger();
 
   private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
-  private final int nodePort;
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
   private final AtomicReference<Fault> fault = new AtomicReference<>();
 

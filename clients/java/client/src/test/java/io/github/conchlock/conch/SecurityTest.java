@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.net.Proxy;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.ZoneOffset;
@@ -47,6 +49,11 @@ class SecurityTest {
     node.succeed("auth grant add client ann --under team");
   }
 
+  private static Connection newConnection(String host, TestNode node) {
+    Route route = new Route(new Endpoint(host, node.port), new InetSocketAddress("127.0.0.1", node.port));
+    return new Connection(route, new Socket(Proxy.NO_PROXY));
+  }
+
   @Test
   void certificateIdentifiesTheClient() throws Exception {
     assertEquals(0, TestNode.run(directory, Map.of(), "certs create --dir . --node n1=127.0.0.1 --client ann").exitCode());
@@ -62,12 +69,12 @@ class SecurityTest {
       assertEquals("PERMISSION_DENIED", failure(node, Map.of("CONCH_CREDENTIAL_FILE", "")).code());
       var wrongCa = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", file("clients-ca.pem"))));
       var plain = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", "", "CONCH_CREDENTIAL_FILE", "")));
-      Connection misnamed = new Connection(new Endpoint("impostor", node.port), new InetSocketAddress("127.0.0.1", node.port));
+      Connection misnamed = newConnection("impostor", node);
       ClientConfig config = ClientConfig.fromEnvironment(node.environment).build();
       IOException mismatch = assertThrows(IOException.class, () -> misnamed.handshake(config, false, response -> { }));
       assertTrue(mismatch.getMessage().contains("impostor"));
       misnamed.close();
-      Connection standby = new Connection(Endpoint.parse(node.endpoint()), new InetSocketAddress("127.0.0.1", node.port));
+      Connection standby = newConnection("127.0.0.1", node);
       standby.handshake(config, true, response -> { });
       standby.close();
       assertEquals("default", standby.hello.getCell(), "the node accepts the protocol names of a standby");
@@ -79,7 +86,7 @@ class SecurityTest {
   @Test
   void clientWithTlsAtAPlainPortSaysSo() throws Exception {
     try (TestNode node = TestNode.start(directory)) {
-      Connection connection = new Connection(Endpoint.parse(node.endpoint()), new InetSocketAddress("127.0.0.1", node.port));
+      Connection connection = newConnection("127.0.0.1", node);
       ClientConfig config = ClientConfig.builder().tls(SSLContext.getDefault()).build();
       String message = assertThrows(IOException.class, () -> connection.handshake(config, false, response -> { })).getMessage();
       connection.close();

@@ -90,6 +90,18 @@ class StandbyTest extends ClusterFixture {
   }
 
   @Test
+  void namesAtTheAddressOfOneRouterAreDifferentNodes() throws Exception {
+    holder.close();
+    String secondName = relay.endpoint().replace("127.0.0.1", "[::ffff:127.0.0.1]");
+    holder = Conch.create(ClientConfig.builder().endpoints(relay.endpoint(), secondName).build());
+    lock();
+    relay.nodeName = "second";
+    renew();
+    skipDelay();
+    TestNode.await(this::hasStandby);
+  }
+
+  @Test
   void brokenConnectionIsReplacedWithoutAHandshake() throws Exception {
     lockWithStandby();
     second.refusing = true;

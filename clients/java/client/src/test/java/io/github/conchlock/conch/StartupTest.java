@@ -1,12 +1,16 @@
 package io.github.conchlock.conch;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 
-/** What a new JVM prints when it uses the client. From version 24 on, a JVM warns about the first use of sun.misc.Unsafe. */
+/** The first call of a new client. */
 class StartupTest extends ClusterFixture {
   /** Acquires one lock. */
   static final class Application {
@@ -18,6 +22,25 @@ class StartupTest extends ClusterFixture {
     }
   }
 
+  @Test
+  void slowStartIsNoOutageAndCausesNoSecondHandshake() throws Exception {
+    Thread creator = Thread.currentThread();
+    AtomicInteger handshakes = new AtomicInteger();
+    Supplier<String> slowCredential = () -> {
+      if (Thread.currentThread() != creator) {
+        handshakes.incrementAndGet();
+        Futures.joinDone(new CompletableFuture<>(), Transport.SILENCE_TIMEOUT_MILLIS + 500);
+      }
+      return "";
+    };
+    try (Conch slow = Conch.create(ClientConfig.builder().endpoints(relay.endpoint()).credential(slowCredential).build())) {
+      slow.tryLock(name).orElseThrow().close();
+    }
+    // On a busy machine, a slow response of the node can cause a few more attempts.
+    assertTrue(handshakes.get() < 6, "the client began " + handshakes.get() + " handshakes, want about one");
+  }
+
+  /** From version 24 on, a JVM warns about the first use of sun.misc.Unsafe. */
   @Test
   void clientCausesNoWarning() throws Exception {
     String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();

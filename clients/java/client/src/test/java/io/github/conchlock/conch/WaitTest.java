@@ -7,11 +7,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import io.github.conchlock.conch.internal.api.Request;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 
 /** What ends a wait, what does not, and what a candidate logs meanwhile. */
 class WaitTest extends ClusterFixture {
@@ -41,9 +44,51 @@ class WaitTest extends ClusterFixture {
   }
 
   @Test
-  void timeoutEndsAWaitDuringAnOutage() throws Exception {
+  void timeoutDuringAnOutageReportsTheOutage() throws Exception {
     other.lock(name, LONG_TTL);
-    assertEquals("WAIT_TIMED_OUT", queueAndCutOff(Duration.ofSeconds(3)).failure(NotGrantedException.class).code());
+    assertEquals("UNAVAILABLE", queueAndCutOff(Duration.ofSeconds(3)).failure(ConchException.class).code());
+  }
+
+  @Test
+  void timedTryLockDoesNotTakeAHungNodeForAHolder() throws Exception {
+    other.lock(name, LONG_TTL);
+    Background<Boolean> waiter = start(() -> conch.newLock(name, LONG_TTL).tryLock(2, TimeUnit.SECONDS));
+    awaitWaiters(name, 1);
+    relay.hidden = response -> true;
+    assertEquals("UNAVAILABLE", waiter.failure(ConchException.class).code());
+  }
+
+  @Test
+  void timeoutThatOnlyTheClientNoticesReportsTheHolder() throws Exception {
+    other.lock(name, LONG_TTL);
+    relay.rewrite = request -> !request.hasAcquire() ? request // as if the cluster's time had stood still
+        : request.toBuilder().setAcquire(request.getAcquire().toBuilder().setWaitMs(0)).build();
+    assertCode("WAIT_TIMED_OUT", () -> conch.lock(name, LockOptions.builder().ttl(HOUR).maxWait(Duration.ofSeconds(1)).build()));
+  }
+
+  @Test
+  void waiterAndCandidateQueueAgainInARecreatedCluster(@TempDir Path directory) throws Exception {
+    other.lock(name, LONG_TTL);
+    other.elect(name + "leader", "");
+    try (TestNode recreated = TestNode.start(directory)) {
+      Background<Lease> waiter = start(() -> conch.lock(name, LONG_TTL));
+      Background<Leadership> candidate = start(() -> conch.elect(name + "leader", "", ElectionOptions.builder().ttl(HOUR).build()));
+      TestNode.await(() -> relay.requests.stream().filter(request -> request.hasAcquire() || request.hasCampaign()).count() == 2);
+      relay.nodePort = recreated.port;
+      relay.cut();
+      waiter.get().close();
+      candidate.get().close();
+    }
+  }
+
+  @Test
+  void waiterWhoseSessionAnOperatorEndsFails() throws Exception {
+    other.lock(name, LONG_TTL);
+    Background<Lease> waiter = start(() -> conch.lock(name, LONG_TTL));
+    awaitWaiters(name, 1);
+    long session = relay.requests.stream().filter(Request::hasAcquire).findFirst().orElseThrow().getAcquire().getSession();
+    node.succeed("sessions end " + session + " --reason test");
+    assertEquals("SESSION_OVER", waiter.failure(ConchException.class).code());
   }
 
   @Test
