@@ -29,7 +29,8 @@ export type Options = {
      */
     ttlMs?: number;
     /**
-     * Cancels the wait. It does not release a lock that was already granted.
+     * Cancels the wait. It does not release a lock that was already granted, but if the work then
+     * throws, the next holder waits for the lock delay.
      */
     signal?: AbortSignal;
     /**
@@ -38,7 +39,7 @@ export type Options = {
     labels?: Record<string, string>;
     /**
      * How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
-     * default.
+     * default. Cancelled work that ends with an exception gets the same time to stop.
      */
     lockDelayMs?: number;
     /**
@@ -409,7 +410,7 @@ declare class Claim {
      * Call it after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
      */
     release: () => Promise<void>;
-    /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
+    /** Releases the lock at the end of a block with await using. After a cancellation, the next holder waits for the lock delay. */
     [Symbol.asyncDispose](): Promise<void>;
 }
 /** A client of one cluster. Any number of tasks can share it. */
@@ -491,7 +492,8 @@ declare class Client {
     /**
      * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
      * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
-     * A lock without a function that was lost before is released in the background, one lock delay after the loss.
+     * If a cancellation has ended a function with an exception, its lock is released one lock delay later, and close waits for that.
+     * The same holds for a lock without a function that was lost before, or whose option signal has aborted.
      * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
      * @returns {Promise<void>}
      */

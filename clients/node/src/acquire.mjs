@@ -9,9 +9,11 @@ import { describeRejection, detailsOf, toError } from "./wire.mjs";
 /** @import { Core } from "./core.mjs" */
 /** @import { ClaimOptions } from "./options.mjs" */
 
+const firstTakeTimeoutMs = 15_000; // after which the engine gives back a grant that the caller has not taken
+
 /**
  * Waits for a grant, and returns the result of begin. After an error, the request is withdrawn. A waiter outlasts an outage and a
- * blocked event loop: if its session expires, it queues again with a new session.
+ * blocked event loop: if its session is gone or its grant was given back, it queues again with a new session.
  * @template T
  * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
  * @param {(hold: Hold) => T} begin Is called as soon as the grant is taken, so that no other code can block in between.
@@ -24,13 +26,13 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     signal.throwIfAborted();
     for (const outer of options.under) if (outer.isOver() && outer.isLost) throw outer.reason;
   };
-  let hasMissedGrant = false;
+  let takeTimeoutMs = firstTakeTimeoutMs;
   for (let hasWaited = false; ; hasWaited = true) {
     throwIfEnded();
-    const hold = new Hold(core, options, waitMs, { hasWaited, hasMissedGrant });
+    const hold = new Hold(core, options, waitMs, { hasWaited, takeTimeoutMs });
     const unsubscribe = withdrawOnEnd(hold, options.under, signal);
+    await core.thread.yieldIfDue(); // before the grant, because the next turn of the event loop may block for long
     await hold.decided;
-    await core.thread.yieldIfDue();
     const isGranted = hold.mayBeTaken();
     for (const outer of options.under) outer.isOver(); // a loss that shows only now withdraws the request too
     unsubscribe();
@@ -44,15 +46,18 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
       if (hold.kind === "elections") core.log("info", `election ${JSON.stringify(hold.name)}: elected with token ${hold.token}`);
       return await begin(hold);
     }
-    // Without the engine's event, the grant has ended before this thread could use it.
-    const { failure, mayRequeue } = hold.failed ?? { failure: hold.ending, mayRequeue: hold.ending?.code === "SESSION_OVER" };
-    const error = requestError(hold, failure);
+    const { ending } = hold;
     const { mayStayHeld, hasSession } = await hold.close();
     throwIfEnded();
+    // Without the engine's event, the grant has ended before this thread could use it.
+    const { failure, mayRequeue } = hold.failed ?? { failure: ending, mayRequeue: ending?.code === "SESSION_OVER" };
+    const error = requestError(hold, failure);
+    const hasMissedGrant = Boolean(hold.token);
+    if (hasMissedGrant) takeTimeoutMs *= 2;
+    // Only the cluster can say that a lock is held, so a call whose wait is over still tries the lock.
+    const wasLastTry = hasWaited && waitMs === 0 && !hasMissedGrant;
     waitMs &&= Math.max(0, waitDeadline - now());
-    hasMissedGrant = Boolean(hold.token);
-    // A caller that has missed its grant gets another try, however little of its wait is left.
-    if (!mayRequeue || (waitMs === 0 && !hasMissedGrant) || options.under.some((outer) => outer.isOver())) {
+    if (!mayRequeue || wasLastTry || options.under.some((outer) => outer.isOver())) {
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
       throw error;
     }

@@ -137,7 +137,7 @@ export class Claim {
     }
   };
 
-  /** Releases the lock at the end of a block with await using. After a loss, the next holder waits for the lock delay. */
+  /** Releases the lock at the end of a block with await using. After a cancellation, the next holder waits for the lock delay. */
   async [Symbol.asyncDispose]() {
     this.#hold.delayConfirmation(); // the language does not say whether the block has ended with an exception
     await this.release();

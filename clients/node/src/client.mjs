@@ -134,7 +134,8 @@ export class Client {
   /**
    * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
    * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
-   * A lock without a function that was lost before is released in the background, one lock delay after the loss.
+   * If a cancellation has ended a function with an exception, its lock is released one lock delay later, and close waits for that.
+   * The same holds for a lock without a function that was lost before, or whose option signal has aborted.
    * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
    * @returns {Promise<void>}
    */

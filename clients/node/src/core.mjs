@@ -150,13 +150,18 @@ export class Core {
     this.#closing.abort(new ConchError("CLOSED", "the client is closed"));
     const released = () => [...this.holds].filter((hold) => hold.released);
     const overdue = settleWithinGrace(released().map((hold) => hold.finished));
-    for (const hold of this.holds) if (!hold.hasWork) hold.delayConfirmation(); // the work of a lost lock may still be stopping
+    for (const hold of this.holds) if (!hold.hasWork) hold.delayConfirmation(); // work that was cancelled earlier may still be stopping
     for (const hold of this.holds) {
       hold.end("CLOSED", "the client is closed");
       if (!hold.hasWork) hold.close(); // a lock must not change hands while its function still runs
     }
     await settleWithinGrace(this.#calls);
-    await Promise.all([overdue, ...released().map((hold) => hold.settled)]);
+    this.thread.retain(); // a delayed release does not keep the process alive
+    await overdue;
+    // More functions may end while a release waits for its lock delay.
+    const unsettled = () => released().filter((hold) => !hold.isSettled);
+    while (unsettled().length) await Promise.all(unsettled().map((hold) => hold.settled));
+    this.thread.release();
     await this.thread.disconnect({ client: this.#id, ...this.#config.engineFields });
     await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
   }

@@ -1,9 +1,11 @@
 // The caller's side of one acquisition, from its request to its release. The engine's Session does the rest.
 
 import { AsyncResource } from "node:async_hooks";
+import { cancellationTimeOf, causesOf, markCancellation } from "./cancellation.mjs";
 import { now } from "./clock.mjs";
 import { Lost, hasCode } from "./errors.mjs";
 import { logStandby } from "./standby-log.mjs";
+import { onAbort } from "./timing.mjs";
 import { lossyValue } from "./wire.mjs";
 
 /** @import { Core } from "./core.mjs" */
@@ -13,23 +15,11 @@ import { lossyValue } from "./wire.mjs";
 /** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
 const ownTokens = new Set();
 
-/** The holds by their error Lost, which is also the reason of their signal. @type {WeakMap<object, Hold>} */
-const holdsByReason = new WeakMap();
-
 /** Reports whether this process holds a token, or runs under a conch command that holds it. @param {number} token */
 function isOwnToken(token) {
   const { CONCH_TOKEN, CONCH_UNDER = "" } = process.env;
   const under = CONCH_UNDER.split(" ").slice(2); // the tokens follow a process ID and a checksum
   return ownTokens.has(token) || [CONCH_TOKEN, ...under].includes(String(token));
-}
-
-/** Returns an error with its chain of causes. If await using throws too, its error is wrapped. @param {any} error */
-function causesOf(error) {
-  const causes = new Set();
-  for (let next = error; next && !causes.has(next); next = next.name === "SuppressedError" ? next.error : next.cause) {
-    causes.add(next);
-  }
-  return causes;
 }
 
 /** @param {Record<string, any> | undefined} message @returns {Predecessor | undefined} */
@@ -64,23 +54,26 @@ export class Hold {
   hasTemporaryKeys = false;
   /** A function runs under the lock, and releases the lock when it returns. */
   hasWork = false;
+  /** The work has ended, and only its result is still to be written. A later end of the hold is no loss. */
+  isWorkOver = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
   /** Whether the holder has given the lock up. */
   released = false;
 
   #id;
-  #ttlMs;
+  #slot; // among the thread's grant slots
   #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #takeBy = -Infinity; // after which too little of the session remains to begin work
-  #lostAt = 0;
-  #innerLostAt = -Infinity; // when a hold under this hold was last lost
+  #cancelledAt = -Infinity; // when a loss, close or the caller's signal last cancelled the work
+  #innerCancelledAt = -Infinity; // when the work of a hold under this hold was last cancelled
   #confirmAt = -Infinity; // before which the cluster must not hear that the work has stopped
-  /** @type {{ under: Hold[], signal?: AbortSignal } | undefined} */
-  #enclosing; // the options that lead to outer holds; dropped at the release, because each hold could keep all earlier holds
+  /** @type {Hold[]} */
+  #under; // the outer holds; dropped at the release, because each hold could keep all earlier holds
+  #unsubscribe; // from the caller's signal
   #doubt = ""; // why the engine gets no keep-alive acknowledged
   #resignReason = "";
   /** @type {{ code: string, message: string } | undefined} */
@@ -102,20 +95,22 @@ export class Hold {
   /**
    * Sends the request.
    * @param {Core} core @param {ClaimOptions} options @param {number | undefined} waitMs
-   * @param {{ hasWaited: boolean, hasMissedGrant: boolean }} previous Whether the previous request of the same call has had a session,
-   *   and a grant that expired before it was taken.
+   * @param {{ hasWaited: boolean, takeTimeoutMs: number }} attempt Whether an earlier request of the same call has had a session, and
+   *   after how long the engine gives an untaken grant back.
    */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, previous) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, attempt) {
     this.core = core;
     this.kind = kind;
     this.name = name;
     this.sessionTtlMs = sessionTtlMs;
     this.fields = fields;
-    this.#ttlMs = ttlMs;
-    this.#enclosing = { under, signal };
+    this.#under = under;
+    this.#unsubscribe = signal && onAbort(signal, () => this.#noteCancellation(signal.reason));
+    this.#slot = core.thread.grantSlots.allocate();
     this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
-    const command = { op: "hold", operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, opensWithClaim, ...previous };
+    const request = { operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, opensWithClaim };
+    const command = { op: "hold", slot: this.#slot, ...request, ...attempt };
     this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
@@ -125,9 +120,14 @@ export class Hold {
     return this.#decided.promise;
   }
 
-  /** Resolves when the engine has closed the session, or when that is overdue. */
+  /** Resolves when the engine has closed the session, or when that is overdue. A delayed release is due after its delay. */
   get settled() {
     return this.#settled.promise;
+  }
+
+  /** Whether the promise settled has resolved. */
+  get isSettled() {
+    return this.#isSettled;
   }
 
   /** Resolves when the engine has closed the session, also after an outage. */
@@ -142,10 +142,7 @@ export class Hold {
 
   /** The error Lost, once the hold has ended. */
   get reason() {
-    if (this.#ending && !this.#reason) {
-      this.#reason = new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
-      if (this.isLost) holdsByReason.set(this.#reason, this);
-    }
+    if (this.#ending) this.#reason ??= new Lost(this.#ending.code, `${this.name}: ${this.#ending.message}`);
     return this.#reason;
   }
 
@@ -170,25 +167,16 @@ export class Hold {
     return this.#ending !== undefined;
   }
 
-  /** Reports whether the request was granted, and recently enough. A grant that is not taken usually gets no renewal. */
+  /** Reports whether the request was granted, and enough of its session remains to begin work. */
   mayBeTaken() {
-    return !this.isOver() && this.#isInTime();
-  }
-
-  /**
-   * Takes the grant for the caller, unless it is too late. The time is checked after the report, so the engine has the report of all
-   * work that begins, and can safely withdraw a grant without a report at its deadline.
-   */
-  take() {
-    // The engine looks at a session six times in each TTL, and renews it before less than 0.57 of the TTL remains.
-    this.core.thread.reportTaken(this.#id, this.#deadline - now() < 0.75 * this.#ttlMs);
-    this.wasUsed = this.#isInTime();
-    return this.wasUsed;
-  }
-
-  #isInTime() {
-    if (now() > this.#takeBy) this.end("SESSION_OVER", "the event loop was blocked when the lock was granted");
+    if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the grant was about to expire when the event loop could take it");
     return this.#ending === undefined;
+  }
+
+  /** Takes the grant for the caller, unless the engine has given it back. The engine then reports the reason. */
+  take() {
+    this.wasUsed = this.#ending === undefined && this.core.thread.grantSlots.tryTake(this.#slot);
+    return this.wasUsed;
   }
 
   remainingMs() {
@@ -217,11 +205,10 @@ export class Hold {
     const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
     this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", message: "the leadership was transferred" } : { code, message: why };
     if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
-    this.isLost = this.wasUsed && !this.released && !transferred && code !== "CLOSED";
-    if (this.isLost) {
-      this.#lostAt = now();
-      this.#reportLossToOuter(this.#lostAt);
-    }
+    const cancelsWork = this.wasUsed && !this.released && !this.isWorkOver && !transferred;
+    this.isLost = cancelsWork && code !== "CLOSED";
+    if (cancelsWork) this.#noteCancellation(this.reason);
+    if (this.isLost) this.#reportCancellationToOuter(this.#cancelledAt);
     this.#decided.resolve();
     if (!this.#controller && !this.isLost) return;
     this.#context.runInAsyncScope(() => {
@@ -230,12 +217,18 @@ export class Hold {
     });
   }
 
-  /** Tells the outer holds when a loss has cancelled work that they protect too. @param {number} lostAt */
-  #reportLossToOuter(lostAt) {
-    for (const outer of this.#enclosing?.under ?? []) {
-      if (outer.#innerLostAt >= lostAt) continue;
-      outer.#innerLostAt = lostAt;
-      outer.#reportLossToOuter(lostAt);
+  /** @param {unknown} reason */
+  #noteCancellation(reason) {
+    this.#cancelledAt = now();
+    markCancellation(reason, this.#cancelledAt);
+  }
+
+  /** Tells the outer holds when work was cancelled that they protect too. @param {number} cancelledAt */
+  #reportCancellationToOuter(cancelledAt) {
+    for (const outer of this.#under) {
+      if (outer.#innerCancelledAt >= cancelledAt) continue;
+      outer.#innerCancelledAt = cancelledAt;
+      outer.#reportCancellationToOuter(cancelledAt);
     }
   }
 
@@ -270,18 +263,20 @@ export class Hold {
   }
 
   /**
-   * Notes that the work has not returned normally, so a child process or a query may go on. After the loss of this hold, or of an outer
-   * or inner hold, such work gets the lock delay to stop: close then confirms in the background.
-   * @param {unknown} [error] Of the work. Like the caller's signal, it can lead to a hold that no option under links to this hold.
+   * Notes that the work has not returned normally, so a child process or a query may go on. If that work was cancelled, it gets the
+   * lock delay to stop: close then releases in the background. The session needs no keep-alive meanwhile, because the cluster adds the
+   * lock delay to its TTL.
+   * @param {unknown} [error] Of the work. It can show a cancellation that none of the call's options lead to.
    */
   delayConfirmation(error) {
-    if (!this.wasUsed || !this.#enclosing) return;
-    const { under, signal } = this.#enclosing;
-    const causes = Array.from(causesOf(error), (cause) => holdsByReason.get(cause));
-    this.#confirmAt = Math.max(this.#confirmAt, this.#innerLostAt + this.#lockDelayMs);
-    for (const hold of [this, ...under, holdsByReason.get(signal?.reason), ...causes]) {
-      if (hold?.isOver() && hold.isLost) this.#confirmAt = Math.max(this.#confirmAt, hold.#lostAt + this.#lockDelayMs);
-    }
+    if (!this.wasUsed || this.released) return;
+    const holds = [this, ...this.#under];
+    for (const hold of holds) hold.isOver(); // a loss may show only now
+    const cancelledAt = Math.max(cancellationTimeOf(error), this.#innerCancelledAt, ...holds.map((hold) => hold.#cancelledAt));
+    if (cancelledAt === -Infinity) return;
+    this.#confirmAt = Math.max(this.#confirmAt, cancelledAt + this.#lockDelayMs);
+    markCancellation(error, cancelledAt);
+    this.#reportCancellationToOuter(cancelledAt);
   }
 
   /**
@@ -299,11 +294,13 @@ export class Hold {
     const needsRelease = wasUsed && this.needsRelease && !(isSessionOver && !this.fields.lockDelayMs);
     const how = { wasUsed, needsRelease, reason: this.#resignReason, isLost, isSessionOver, isTransferred, hasTemporaryKeys, delayMs };
     this.released = true;
-    this.#enclosing = undefined;
+    this.#under = [];
+    this.#unsubscribe?.();
     this.end("NOT_HOLDER", "it was released");
     if (!this.#isSettled) {
       this.#isRetained = true;
       this.core.thread.retain();
+      if (delayMs) this.core.thread.noteDelayedRelease(delayMs);
       this.core.thread.post({ op: "close", id: this.#id, ...how });
     }
     return this.#closed.promise;
@@ -336,9 +333,12 @@ export class Hold {
       this.end(event.failure.code, event.failure.message);
     }
     if (event.type === "closed" || event.last) this.#closed.resolve(event);
+    if (event.isDelayed && this.core.thread.releasesAtExit) this.#allowExit();
     if (event.isOverdue || event.last) this.#onSettled();
     if (event.last) {
       this.core.holds.delete(this);
+      this.core.thread.grantSlots.free(this.#slot);
+      this.#unsubscribe?.();
       ownTokens.delete(this.token);
       this.#finished.resolve();
     }
@@ -361,9 +361,13 @@ export class Hold {
     this.#decided.resolve();
   }
 
-  #onSettled() {
+  #allowExit() {
     if (this.#isRetained) this.core.thread.release();
     this.#isRetained = false;
+  }
+
+  #onSettled() {
+    this.#allowExit();
     this.#isSettled = true;
     this.#settled.resolve();
   }

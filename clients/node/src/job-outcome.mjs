@@ -2,27 +2,29 @@
 
 import { ConchError, warn } from "./errors.mjs";
 
-/** @import { Hold } from "./hold.mjs" */
-
-export const maxWriteAttempts = 10; // while operators keep changing a record
+const maxWriteAttempts = 10; // while operators keep changing a record
 
 /**
- * Writes a job's record, and returns its new revision. undefined: the record has changed since it was read, because conch once
+ * Returns the transaction that writes the record of a plan. It fails if the record has changed since it was read, because conch once
  * pause and rm do not take the lock.
- * @param {Hold} lock @param {Uint8Array} record @param {number | undefined} revision At which it was last changed.
- * @returns {Promise<number | undefined>}
+ * @param {string} name @param {Record<string, any>} plan
  */
-export async function writeRecord(lock, record, revision) {
-  const key = `once/${lock.name}`;
-  const txn = { compares: [{ target: "MOD", key, number: revision }], success: [{ put: { key, value: record } }] };
-  const response = await lock.writeKey(key, { txn });
-  return response.results[0].txn.succeeded ? response.revision : undefined;
+export function recordTxn(name, { record, modRevision }) {
+  const key = `once/${name}`;
+  return { compares: [{ target: "MOD", key, number: modRevision }], success: [{ put: { key, value: record } }] };
 }
 
-/** @param {string} name */
-export function recordConflictError(name) {
+/**
+ * Returns the first plan whose record was written.
+ * @param {string} name @param {() => Promise<Record<string, any> | undefined>} tryPlan undefined: the record has changed meanwhile.
+ */
+export async function retryOnConflict(name, tryPlan) {
+  for (let i = 0; i < maxWriteAttempts; i++) {
+    const plan = await tryPlan();
+    if (plan) return plan;
+  }
   const problem = `key once/${name} changed during each of ${maxWriteAttempts} attempts to record the run`;
-  return new ConchError("UNAVAILABLE", `${problem}: stop what writes it`);
+  throw new ConchError("UNAVAILABLE", `${problem}: stop what writes it`);
 }
 
 /** @param {string} name @param {ConchError} error */

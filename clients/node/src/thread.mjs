@@ -15,15 +15,16 @@ import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_thread
 import { now } from "./clock.mjs";
 import { engineText } from "./engine-text.mjs";
 import { messageOf } from "./errors.mjs";
+import { GrantSlots } from "./grant-slots.mjs";
 import { processLabels } from "./labels.mjs";
-import { TakenGrants } from "./taken-grants.mjs";
-import { nextTurn } from "./timing.mjs";
+import { RemainingWork } from "./remaining-work.mjs";
+import { maxTimerMs, nextTurn } from "./timing.mjs";
 
-const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 const maxTurnMs = 50; // for which callers may go from one response to the next without a turn of the event loop
 const lingerMs = 1_000; // for which the engine of a closed client stays, if the program has needed the engine again before
 
 const exitTimeoutMs = 1_000; // for which an exiting process waits for its withdrawals and releases
+const maxExitDelayMs = 5_500; // the default lock delay; an exiting process leaves a lock with more delay left to expire
 
 const workerPauseCause = "this process was paused";
 
@@ -51,12 +52,16 @@ export class EngineThread {
   #worker;
   /** @type {import("node:worker_threads").MessagePort | undefined} */
   #port;
-  /** @type {((batch: object | number) => void) | undefined} */
+  /** @type {((batch: object) => void) | undefined} */
   #send; // undefined until the engine is ready
   /** @type {{ ref(): unknown, unref(): unknown } | undefined} */
   #handle; // keeps the process alive; undefined while no engine runs
-  /** @type {TakenGrants | undefined} */
-  #takenGrants;
+  /** @type {GrantSlots | undefined} */
+  #grantSlots;
+  /** @type {RemainingWork | undefined} */
+  #remainingWork;
+  /** @type {number[]} */
+  #delayEnds = []; // when the delayed releases are due
   #retained = 0;
   #lastID = 0;
   /** @type {Map<number, (event: any) => void>} */
@@ -82,6 +87,17 @@ export class EngineThread {
   /** Says why the engine may not have run. */
   get pauseCause() {
     return this.#worker ? workerPauseCause : "this process was paused or its event loop was blocked";
+  }
+
+  /** The slots that this thread shares with each engine that it starts. */
+  get grantSlots() {
+    this.#grantSlots ??= new GrantSlots();
+    return this.#grantSlots;
+  }
+
+  /** Whether the engine can still complete a release while the process exits. */
+  get releasesAtExit() {
+    return this.#worker !== undefined;
   }
 
   /** Sends a command, and returns its ID. @param {Record<string, unknown>} command @param {(event: any) => void} listener */
@@ -112,14 +128,11 @@ export class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
-  /**
-   * Says at once that the caller has taken a grant, because its function may block before a batch is sent.
-   * @param {number} id @param {boolean} isUrgent The session may need a keep-alive before the engine looks at it again.
-   */
-  reportTaken(id, isUrgent) {
-    if (!isUrgent && this.#takenGrants?.tryAdd(id, this.#listeners)) return;
-    this.#takenGrants?.countMessage(1);
-    this.#send?.(id);
+  /** Lets an exit wait for a release that is delayed. @param {number} delayMs */
+  noteDelayedRelease(delayMs) {
+    const time = now();
+    if (this.#delayEnds[0] < time) this.#delayEnds = this.#delayEnds.filter((end) => end >= time);
+    this.#delayEnds.push(time + delayMs);
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */
@@ -175,13 +188,21 @@ export class EngineThread {
     if (this.#send && this.#commands.length) this.#send({ sentAt: now(), commands: this.#commands.splice(0) });
   }
 
-  /** Lets the worker withdraw the requests that no code was granted, and complete the releases. A held lock is left to expire. */
+  /**
+   * Lets the worker withdraw the requests that no code was granted, and complete the releases. A held lock is left to expire.
+   * A delayed release happens at once if the exit ends all work. Otherwise the exit waits for it, because an expiry would take longer.
+   */
   #onExit = () => {
     if (!this.#send || !this.#listeners.size) return;
+    this.#worker?.unref(); // so that it does not count as work
+    const time = now();
+    const delaysMs = this.#delayEnds.map((end) => end - time).filter((ms) => ms > 0);
+    const skipsDelays = delaysMs.length > 0 && !this.#remainingWork?.exists(this.#worker);
+    const delayMs = skipsDelays ? 0 : delaysMs.reduce((longest, ms) => (ms <= maxExitDelayMs ? Math.max(longest, ms) : longest), 0);
     const done = new Int32Array(new SharedArrayBuffer(4));
-    this.#commands.push({ op: "exit", done });
+    this.#commands.push({ op: "exit", done, skipsDelays });
     this.#flush();
-    Atomics.wait(done, 0, 0, exitTimeoutMs);
+    Atomics.wait(done, 0, 0, delayMs + exitTimeoutMs);
   };
 
   #launch() {
@@ -198,8 +219,9 @@ export class EngineThread {
     const { port1, port2 } = new MessageChannel();
     // The worker must not load the program's preloaded modules again.
     const env = { ...process.env, NODE_OPTIONS: "" };
-    const takenGrants = new TakenGrants();
-    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause, takenSlots: takenGrants.slots };
+    const { states } = this.grantSlots;
+    if (!(states.buffer instanceof SharedArrayBuffer)) throw new Error("a worker needs shared memory");
+    const workerData = { port: port2, labels: processLabels(), pauseCause: workerPauseCause, grantStates: states };
     const worker = new Worker(workerProgram(), { eval: true, execArgv: [], env, workerData, transferList: [port2] });
     /** @param {string} cause */
     const onEnd = (cause) => worker === this.#worker && this.#onWorkerEnd(cause);
@@ -208,7 +230,7 @@ export class EngineThread {
     this.#worker = worker;
     this.#handle = worker;
     this.#port = port1;
-    this.#takenGrants = takenGrants;
+    this.#remainingWork ??= new RemainingWork();
     if (!this.#retained) worker.unref();
     process.on("exit", this.#onExit);
   }
@@ -226,7 +248,7 @@ export class EngineThread {
     /** @type {any} */
     const engine = {};
     compileFunction(engineText, ["require", "exports"])((/** @type {string} */ name) => engineModules[name.slice("node:".length)], engine);
-    const callers = { labels: processLabels(), pauseCause: this.pauseCause };
+    const callers = { labels: processLabels(), pauseCause: this.pauseCause, grantStates: this.grantSlots.states };
     const host = new engine.Host((/** @type {any[]} */ events) => this.#receive(events), callers);
     this.#send = (batch) => host.receive(batch);
     this.#handle = timers.setInterval(() => {}, maxTimerMs);
@@ -240,7 +262,6 @@ export class EngineThread {
     this.#port?.close();
     this.#worker = undefined;
     this.#port = undefined;
-    this.#takenGrants = undefined;
     this.#send = undefined;
     this.#handle = undefined;
   }

@@ -3,6 +3,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { MessageChannel } from "node:worker_threads";
 
+export const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
+
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
 

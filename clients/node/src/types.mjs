@@ -8,10 +8,11 @@
  * @typedef {object} Options
  * @property {number} [waitMs] The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
  * @property {number} [ttlMs] How long the lock stays valid without a renewal; 10,000 by default. The lock delay follows.
- * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted.
+ * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted, but if the work then
+ *   throws, the next holder waits for the lock delay.
  * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
  * @property {number} [lockDelayMs] How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
- *   default.
+ *   default. Cancelled work that ends with an exception gets the same time to stop.
  * @property {number} [atLeastMs] The minimum hold time, for which nobody else gets the lock, even after an earlier release.
  * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
  */

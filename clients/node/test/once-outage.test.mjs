@@ -3,6 +3,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { Client } from "../conch.mjs";
+import { now } from "../src/clock.mjs";
+import { ConchError } from "../src/errors.mjs";
+import { retryThroughOutage } from "../src/job-outage.mjs";
 import { startFakeNode } from "./fake-node.mjs";
 
 const schedule = { cron: "@daily", timeZone: "UTC", ttlMs: 600_000 };
@@ -20,6 +23,14 @@ test("once waits for the cluster during the job's grace time", async (t) => {
   assert.match(await warned, /job "job": .*; waiting for the cluster/);
   node.handlers.hello = node.defaults.hello;
   assert.equal((await waiting).value, "done");
+});
+
+test("the tries to record a result end with the grace time, although a request is in flight", async (t) => {
+  const keepAlive = setInterval(() => {}, 1_000);
+  t.after(() => clearInterval(keepAlive));
+  const outage = new ConchError("UNAVAILABLE", "no node responds");
+  const request = (signal) => (signal ? once(signal, "abort").then(() => signal.throwIfAborted()) : Promise.reject(outage));
+  await assert.rejects(retryThroughOutage(request, now() + 50, new AbortController().signal, () => {}), outage);
 });
 
 test("once does not wait for a port without TLS", async (t) => {

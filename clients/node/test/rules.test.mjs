@@ -2,15 +2,10 @@
 
 import assert from "node:assert";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../conch.mjs";
-import { Session } from "../src/engine/session.mjs";
 import { Watchdog, watchdogIntervalMs } from "../src/engine/watchdog.mjs";
-import { TakenGrants } from "../src/taken-grants.mjs";
 import { grant, session, startFakeNode, token } from "./fake-node.mjs";
 import { runProgram, until } from "./helpers.mjs";
 
@@ -132,7 +127,7 @@ describe("after a loss", { concurrency: true }, () => {
         const work = (lock) => lose(lock).then(fail);
         const lockInner = (nesting) => client.lock("inner", { ttlMs, lockDelayMs: ttlMs, ...nesting }, work);
         const stop = new AbortController();
-        const runOuter = (outer) => nest(lockInner, outer).finally(() => stop.abort());
+        const runOuter = (outer) => nest(lockInner, outer).finally(() => setImmediate(() => stop.abort())); // ends lead, not the work
         await client[method]("outer", { ttlMs, lockDelayMs: ttlMs, signal: stop.signal }, runOuter).catch(() => {});
         await client.get("key");
         assert.deepEqual(node.sent("release", "resign").map((request) => request.name), isDelayed ? [] : ["outer"], method);
@@ -140,12 +135,14 @@ describe("after a loss", { concurrency: true }, () => {
     });
   }
 
-  test("close delays the confirmation for a lost lock without a function, and releases the others at once", async (t) => {
+  test("close waits for the lock delay of a lost lock without a function, and releases the others at once", async (t) => {
     const { node, client, lose } = await start(t);
-    const [lost, held] = await Promise.all(["lost", "held"].map((name) => client.lock(name, { ttlMs, lockDelayMs: ttlMs })));
+    const [lost, held] = await Promise.all([client.lock("lost", options), client.lock("held", { ttlMs, lockDelayMs: ttlMs })]);
+    const lostAt = performance.now();
     await lose(lost);
     await client.close();
-    assert.deepEqual(node.sent("release").map(({ name }) => name), [held.name]);
+    assert.deepEqual(node.sent("release").map(({ name }) => name).sort(), [held.name, lost.name]);
+    assert(performance.now() - lostAt >= lockDelayMs, `close returned after ${performance.now() - lostAt} ms`);
   });
 
   test("the caller gets its error at once, and only a return or a release confirms at once", async (t) => {
@@ -164,85 +161,13 @@ describe("after a loss", { concurrency: true }, () => {
   });
 });
 
-test("an exception at the program's own shutdown releases at once", async (t) => {
-  const { node, client } = await start(t);
-  const work = ({ signal }) => Promise.all([sleep(ttlMs, undefined, { signal }), client.close()]);
-  await assert.rejects(client.lock("job", { ttlMs }, work), { code: "CLOSED" });
-  assert.equal(node.sent("closeSession").length, 1);
-});
-
 describe("a blocked event loop", { concurrency: true }, () => {
   const renewalsOf = (node, id) => node.sent("keepAlive").filter(({ sessions }) => sessions.some((each) => each.session === id)).length;
-
-  test("gets no renewal for a grant that it has not taken, and asks again later", async (t) => {
-    const { node } = await start(t);
-    const program = `
-      await client.get("key");
-      const waiting = client.lock("job", { ttlMs: 2_000, waitMs: 0 }, (lock) => console.log(lock.session));
-      await null;
-      block(3_000);
-      await waiting;`;
-    assert(Number((await runProgram(node, program)).stdout) > session);
-    assert.equal(node.sent("cancelClaim")[0].session, session);
-    assert(renewalsOf(node, session) <= 1, "only the keep-alive that precedes a slow grant may be sent");
-  });
-
-  test("gets a free lock although it blocks in every turn", async (t) => {
-    const { node } = await start(t);
-    const program = `
-      await client.get("key");
-      let isDone = false;
-      const waiting = client.lock("job", { ttlMs: 2_000, waitMs: 0 }, () => (isDone = true));
-      for (let turn = 0; turn < 10 && !isDone; turn++) {
-        await new Promise(setImmediate);
-        if (!isDone) block(2_500);
-      }
-      console.log(isDone);
-      await waiting;`;
-    assert.equal((await runProgram(node, program)).stdout.trim(), "true");
-  });
-
-  test("withdraws a grant that it has not taken, so that no minimum hold time begins", async (t) => {
-    const directory = mkdtempSync(join(tmpdir(), "conch-"));
-    t.after(() => rmSync(directory, { recursive: true }));
-    const withdrawn = join(directory, "withdrawn");
-    const { node } = await start(t, { cancelClaim: () => writeFileSync(withdrawn, "") ?? {} });
-    const program = `
-      await client.get("key");
-      client.lock("job", { ttlMs: 2_000, atLeastMs: ${ttlMs} });
-      await null;
-      const isWithdrawn = () => require("node:fs").existsSync(process.env.WITHDRAWN);
-      for (let i = 0; i < 3_000 && !isWithdrawn(); i++) block(20);
-      process.exit(isWithdrawn() ? 0 : 1);`;
-    await runProgram(node, program, { env: { WITHDRAWN: withdrawn } });
-  });
-
-  test("does not withdraw an expired grant while the report that it was taken is unread", () => {
-    const takenGrants = new TakenGrants();
-    const host = { takenGrants, labels: {}, emit() {}, toCallerTime: (time) => time };
-    const engine = { host, dispatcher: { expireAt() {} }, renewals: { add() {}, remove() {} }, router: {}, emptySessions: new Set() };
-    const task = new Session(engine, { id: 1, operation: "acquire", name: "job", ttlMs, sessionTtlMs: ttlMs, claim: { name: "job" } });
-    task.close = () => assert.fail("the grant was withdrawn, although its work may have begun");
-    task.nextRequest();
-    task.receive("openSession", { session, acquire: { token } }, { life: 7 }, task.beganAt);
-    takenGrants.countMessage(1);
-    task.expire(task.deadline);
-    takenGrants.countMessage(-1);
-    assert.throws(() => task.expire(task.deadline), /was withdrawn/);
-  });
 
   test("keeps a grant whose function has begun", async (t) => {
     const { node } = await start(t);
     await runProgram(node, 'await client.lock("job", { ttlMs: 4_000 }, () => block(4_000));');
     assert(renewalsOf(node, session) >= 2);
-  });
-
-  test("keeps more grants than the shared memory has slots", async (t) => {
-    const { node } = await start(t);
-    const count = 1_100;
-    const take = `(_, i) => client.lock("job/" + i, { ttlMs: 15_000 })`;
-    await runProgram(node, `await Promise.all(Array.from({ length: ${count} }, ${take})); block(7_000);`);
-    assert.equal(new Set(node.sent("keepAlive").flatMap(({ sessions }) => sessions.map((each) => each.session))).size, count);
   });
 
   test("causes one warning after a minute, if a lock is held", () => {

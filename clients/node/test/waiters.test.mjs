@@ -40,6 +40,34 @@ test("a waiter whose session has expired queues again, with the rest of its wait
   }
 });
 
+test("a waiter queues again if the cluster does not know its session", async (t) => {
+  const notFound = { code: "SESSION_NOT_FOUND", message: "no such session", definite: true };
+  const ways = {
+    "at the attach": (node) => node.cut(),
+    "at a keep-alive": (node) => node.push({ sessionEnded: { session, message: notFound.message } }),
+  };
+  for (const [way, forget] of Object.entries(ways)) {
+    const { node, client, queued } = await startQueue(t);
+    const waiting = client.lock("job", { ttlMs, waitMs: 300_000 });
+    await queued();
+    await client.get("key");
+    Object.assign(node.handlers, { acquire: grant, attachSession: () => notFound });
+    forget(node);
+    assert.equal((await waiting).session, String(session + 1), way);
+    assert(node.sent("acquire").at(-1).waitMs < 300_000, `${way}: the wait began anew`);
+  }
+});
+
+test("a call whose wait is over when its session is gone tries the lock once more", async (t) => {
+  const notFound = { code: "SESSION_NOT_FOUND", message: "no such session", definite: true };
+  const { node, client } = await startQueue(t);
+  const responses = [notFound, { code: "HELD", message: "held", definite: true }];
+  node.handlers.acquire = () => responses.shift() ?? notFound;
+  await assert.rejects(client.lock("job", { ttlMs, waitMs: 0 }), { name: "NotGranted" });
+  await assert.rejects(client.lock("job", { ttlMs, waitMs: 0 }), { code: "SESSION_OVER" });
+  assert.equal(node.sent("acquire").length, 4);
+});
+
 test("a waiter whose session an operator ends does not queue again", async (t) => {
   const { node, client, queued } = await startQueue(t);
   const waiting = client.elect("primary", { ttlMs });

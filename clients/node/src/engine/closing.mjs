@@ -27,7 +27,7 @@ export class Closing extends Task {
   #hasToldCaller = false;
   #isOverdue = false;
   #isDelayed; // nothing may be sent yet, because any request would confirm that the work has stopped
-  #giveUpAt = Infinity;
+  #dueAt; // when the first request may be sent
 
   /**
    * @param {Session} session
@@ -40,13 +40,14 @@ export class Closing extends Task {
    * @param {boolean} [how.isSessionOver] The holder has lost its session, or has given the session up.
    * @param {boolean} [how.isTransferred]
    * @param {boolean} [how.hasTemporaryKeys] The caller waits until they are deleted.
-   * @param {number} [how.delayMs] For which the work may go on after a loss. The caller does not wait for that.
+   * @param {number} [how.delayMs] For which the work may go on after its cancellation. The caller does not wait for that.
    */
   constructor(session, how) {
     super(session.engine, { op: "close", id: session.id, client: session.client });
     this.#session = session;
     this.#how = how;
     this.#isDelayed = Boolean(how.delayMs);
+    this.#dueAt = this.beganAt + (how.delayMs ?? 0);
     this.#sessionID = session.sessionID;
     this.#isCancelled = Boolean(how.wasUsed) || !session.mayHaveClaim;
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
@@ -61,16 +62,13 @@ export class Closing extends Task {
     const { wasUsed, isTransferred } = this.#how;
     // A request that has had no effect needs no withdrawal. That is true of most calls in an outage.
     if (!this.#session.opens) return this.finish("closed");
+    if (this.#isDelayed) this.emit("closed", { isDelayed: true });
     this.engine.add(this);
     if (wasUsed ? isTransferred && this.#steps.length === 1 : this.#sessionID && this.#isCancelled) this.#continueInBackground();
   }
 
   get delaysExit() {
     return !this.#isOverdue;
-  }
-
-  get #delayEndsAt() {
-    return this.beganAt + (this.#how.delayMs ?? 0);
   }
 
   /** @param {Link} link @returns {Request | undefined} */
@@ -111,27 +109,21 @@ export class Closing extends Task {
     this.#end();
   }
 
-  /** Gives up, but a delayed confirmation still gets its attempt. */
-  onClientClosed() {
-    if (!this.#isDelayed) return this.#end();
-    this.#giveUpAt = this.#delayEndsAt + silenceTimeoutMs;
-  }
-
   /** A caller waits while the session lives, and while any node decides requests. @param {number} time */
   expire(time) {
-    if (this.#isDelayed && time >= this.#delayEndsAt) {
+    if (this.#isDelayed) {
+      if (time < this.#dueAt && !this.engine.host.skipsDelays) return this.#dueAt;
       this.#isDelayed = false;
       this.engine.dispatcher.advance(this);
     }
-    if (time >= this.#giveUpAt) this.#end();
-    if (this.#isOverdue) return this.#isDelayed ? this.#delayEndsAt : this.#giveUpAt;
-    const sessionEnd = Math.max(this.#session.deadline, this.beganAt + minWaitMs);
-    const overdueAt = Math.min(sessionEnd, Math.max(this.beganAt, this.engine.dispatcher.decidedAt) + silenceTimeoutMs);
-    if (time < overdueAt && !this.#how.isOutage && !this.#isDelayed) return overdueAt;
+    if (this.#isOverdue) return Infinity;
+    const sessionEnd = Math.max(this.#session.deadline, this.#dueAt + minWaitMs);
+    const overdueAt = Math.min(sessionEnd, Math.max(this.#dueAt, this.engine.dispatcher.decidedAt) + silenceTimeoutMs);
+    if (time < overdueAt && !this.#how.isOutage) return overdueAt;
     this.#isOverdue = true;
     this.emit("closed", { ...this.#outcome(), isOverdue: true });
     if (!this.#sessionID && this.engine.withdrawals.add(this).size > maxWithdrawals) this.#end();
-    return this.#isDelayed ? this.#delayEndsAt : Infinity;
+    return Infinity;
   }
 
   #continueInBackground() {

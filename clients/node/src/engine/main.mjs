@@ -3,7 +3,7 @@
 import { writeSync } from "node:fs";
 import { setInterval } from "node:timers";
 import { now, suspensionErrorMs } from "../clock.mjs";
-import { TakenGrants } from "../taken-grants.mjs";
+import { GrantSlots } from "../grant-slots.mjs";
 import { Closing } from "./closing.mjs";
 import { Engine } from "./engine.mjs";
 import { Session, holdIsOver } from "./session.mjs";
@@ -33,6 +33,8 @@ function writeWarning(message) {
 export class Host {
   /** @type {Map<number, Task>} */
   tasks = new Map();
+  /** The process exits and leaves no work behind, so no release waits for its lock delay. */
+  skipsDelays = false;
 
   #post;
   /** @type {Map<string, Engine>} */
@@ -47,10 +49,10 @@ export class Host {
 
   /**
    * @param {(events: Event[]) => void} post
-   * @param {{ labels: Record<string, string>, pauseCause: string, takenSlots?: Int32Array }} callers
+   * @param {{ labels: Record<string, string>, pauseCause: string, grantStates: Uint8Array }} callers
    */
-  constructor(post, { labels, pauseCause, takenSlots }) {
-    this.takenGrants = takenSlots && new TakenGrants(takenSlots);
+  constructor(post, { labels, pauseCause, grantStates }) {
+    this.grantSlots = new GrantSlots(grantStates);
     this.#post = post;
     this.labels = Object.freeze(labels); // so that the codec encodes them only once
     this.pauseCause = pauseCause;
@@ -62,15 +64,8 @@ export class Host {
     setInterval(() => this.#watchdog.tick(findHeld()), watchdogIntervalMs).unref();
   }
 
-  /** @param {{ sentAt: number, commands: Command[] } | number} batch sentAt is on the callers' clock. A number names a taken grant. */
-  receive(batch) {
-    if (typeof batch === "number") {
-      const task = this.tasks.get(batch);
-      if (task instanceof Session) task.onTaken();
-      this.takenGrants?.countMessage(-1);
-      return;
-    }
-    const { sentAt, commands } = batch;
+  /** @param {{ sentAt: number, commands: Command[] }} batch sentAt is on the callers' clock. */
+  receive({ sentAt, commands }) {
     this.#clockOffsetMs = Math.max(this.#clockOffsetMs, sentAt - now() + suspensionErrorMs());
     for (const command of commands) this.#execute(command);
   }
@@ -103,7 +98,9 @@ export class Host {
   }
 
   /** Withdraws the requests that the callers have not taken, because their process exits. @param {Command} command */
-  #exit({ done }) {
+  #exit({ done, skipsDelays }) {
+    this.skipsDelays = skipsDelays;
+    for (const engine of this.#engines.values()) engine.run(() => engine.dispatcher.expireAt(now()));
     this.#exitDone = done;
     for (const session of this.#sessions()) if (!session.isTaken) session.engine.run(() => session.close({}));
     this.flush();
@@ -167,7 +164,7 @@ export class Host {
     engine.run(() => {
       engine.retireAfter(lingerMs);
       for (const task of engine.dispatcher.tasks) {
-        if (task.client === client && task instanceof Closing) task.onClientClosed();
+        if (task.client === client && task instanceof Closing) task.fail();
         else if (task.client === client && task instanceof Subscription) task.fail({ code: "CLOSED", message: "the client is closed" });
       }
       if (!engine.dispatcher.tasks.size) engine.router.disconnect();

@@ -9,6 +9,7 @@
 const maxKeepAlives = 1024; // sessions in one request, as the cluster allows
 const gridSteps = 32; // in a third of the TTL
 const attachMs = 1; // that a new link may need for each session
+const deliberateEnds = ["END_ENDED", "END_CLOSED"]; // somebody has ended the session, so its waiter must not queue again
 
 /** Returns the time since the last point of a grid of the wall clock, which all clients with this TTL share. @param {number} ttlMs */
 function sinceGridPointMs(ttlMs) {
@@ -111,7 +112,7 @@ export class Renewals {
     };
     for (const acknowledged of alive?.sessions ?? []) sessionOf(acknowledged)?.onAlive(acknowledged.number, time);
     if (claim) sessionOf(claim)?.onClaimEvent(claim, time);
-    if (sessionEnded) sessionOf(sessionEnded)?.onSessionEnd(sessionEnded.message, sessionEnded.reason === "END_EXPIRED");
+    if (sessionEnded) sessionOf(sessionEnded)?.onSessionEnd(sessionEnded.message, !deliberateEnds.includes(sessionEnded.reason));
   }
 
   /** @param {number} ttlMs @param {Group} group @param {number} time */
@@ -135,7 +136,7 @@ export class Renewals {
     const link = this.#engine.router.current;
     if (!link) return;
     const number = Math.max(1, Math.floor(time));
-    const renewed = sessions.filter((session) => session.isKnownTo(link) && session.mayBeRenewed());
+    const renewed = sessions.filter((session) => session.isKnownTo(link));
     const entries = renewed.map(({ sessionID }) => ({ session: sessionID, number }));
     if (!entries.length) return;
     for (let i = 0; i < entries.length; i += maxKeepAlives) link.send({ keepAlive: { sessions: entries.slice(i, i + maxKeepAlives) } });

@@ -19,8 +19,8 @@ const outageWarningIntervalMs = 30_000;
 
 /**
  * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
- * and its place through an outage. The session gets no keep-alive between the grant and the caller's taking it, so that a program that
- * hangs loses the grant, and none after it has ended for its caller.
+ * and its place through an outage. A grant that the caller does not take in time is given back, so that a program that hangs does not
+ * keep the lock. The session gets no keep-alive after it has ended for its caller.
  */
 export class Session extends Task {
   /** The cluster's ID of the session; 0 until it is known. */
@@ -52,7 +52,6 @@ export class Session extends Task {
   #life = 0; // of that link
   #isAttached = false; // the current link has told the claim's state, and delivers its events
   #isClaimed = false; // the cluster has accepted the claim
-  #wasQueued = false;
   #claimSentAt = Infinity; // no later than the request that the grant's atMostMs counts from
   #hasRepeatedClaim = false;
   /** @type {Message | undefined} */
@@ -60,8 +59,7 @@ export class Session extends Task {
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
   #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the grant was sent to the caller
-  #isReportedTaken = false;
-  #hasMissedRenewal = false;
+  #giveBackAt = Infinity; // unless the caller has taken the grant by then
   #outageWarningAt = -Infinity; // before which a candidate does not warn again
   #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
   #endedAt = Infinity;
@@ -96,7 +94,7 @@ export class Session extends Task {
 
   /** Reports whether the caller's code has got the grant. */
   get isTaken() {
-    return this.#isReportedTaken || Boolean(this.engine.host.takenGrants?.has(this.id));
+    return this.engine.host.grantSlots.isTaken(this.#command.slot);
   }
 
   /** Reports whether the caller's work holds the lock. */
@@ -106,20 +104,7 @@ export class Session extends Task {
 
   /** A release waits for a write. */
   get delaysExit() {
-    return this.#close !== undefined && !this.#close.delayMs;
-  }
-
-  /** Reports whether a keep-alive that is due may be sent. Otherwise, it follows when the grant is taken. */
-  mayBeRenewed() {
-    // An event loop that blocks in every turn would miss every grant.
-    const waitsForCaller = this.#command.hasMissedGrant && !this.#wasQueued;
-    this.#hasMissedRenewal = this.#isHeld && !this.isTaken && !waitsForCaller;
-    return !this.#hasMissedRenewal;
-  }
-
-  onTaken() {
-    this.#isReportedTaken = true;
-    if (this.#hasMissedRenewal) this.engine.run(() => this.engine.renewals.renewBy(this, this.renewedAt + this.ttlMs / 3));
+    return this.#close !== undefined;
   }
 
   /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
@@ -154,7 +139,7 @@ export class Session extends Task {
     if (operation === "openSession") {
       this.#onOpenError(failure);
     } else if (failure.code.startsWith("SESSION_")) {
-      this.onSessionEnd("the cluster has ended the session", false);
+      this.onSessionEnd("the cluster has ended the session", failure.code === "SESSION_NOT_FOUND" || now() >= this.deadline);
     } else if (operation === "attachSession") {
       this.fail(failure);
       this.#dropWrites(failure);
@@ -229,14 +214,19 @@ export class Session extends Task {
   }
 
   /**
-   * Ends the claim for its caller, with the first reason. A claim that the caller has not got is withdrawn.
-   * @param {Failure} failure @param {boolean} [mayRequeue] The session was lost in an outage, so a waiter can ask again.
+   * Ends the claim for its caller, with the first reason. A claim that the caller has not taken is withdrawn.
+   * @param {Failure} failure @param {boolean} [mayRequeue] Nobody has rejected or ended the request, so a waiter can ask again.
    */
   fail(failure, mayRequeue = false) {
     if (this.#hasEnded) return;
     this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
     this.stop();
-    if (!this.#isHeld) this.close({ isOutage: retryableCodes.includes(failure.code) });
+    if (this.#tryGiveBack()) this.close({ isOutage: retryableCodes.includes(failure.code) });
+  }
+
+  /** Makes sure that no work begins under the claim, and reports false if work has begun. */
+  #tryGiveBack() {
+    return this.engine.host.grantSlots.tryGiveBack(this.#command.slot);
   }
 
   /** Stops the keep-alives. The session stays open until close, because its end would tell the cluster that the work has stopped. */
@@ -278,11 +268,10 @@ export class Session extends Task {
     this.fail(error);
   }
 
-  /** @param {string} message @param {boolean} isExpired false: the cause is an operator, or unknown. */
-  onSessionEnd(message, isExpired) {
-    const time = now();
-    if (this.#isHeld) this.#expireHold(time);
-    this.fail({ code: "SESSION_OVER", message }, isExpired || time >= this.deadline);
+  /** @param {string} message @param {boolean} mayRequeue false: an operator has ended the session. */
+  onSessionEnd(message, mayRequeue) {
+    if (this.#isHeld) this.#expireHold(now());
+    this.fail({ code: "SESSION_OVER", message }, mayRequeue);
     this.#dropWrites(holdIsOver);
   }
 
@@ -387,7 +376,6 @@ export class Session extends Task {
   }
 
   #onQueued() {
-    this.#wasQueued = true;
     this.engine.dispatcher.expireAt(this.#waitDeadline + silenceTimeoutMs);
     if (this.operation === "campaign") this.emit("standby");
   }
@@ -399,13 +387,14 @@ export class Session extends Task {
     const { token, names, term, predecessor, conflictToken } = this.#grant;
     const { host, dispatcher } = this.engine;
     this.#isHeld = true;
+    this.#giveBackAt = time + this.#command.takeTimeoutMs;
     this.token = token;
     this.names = this.claim.any ? names : (this.claim.items ?? [this.claim]).map((/** @type {Message} */ item) => item.name);
     const [deadline, maxHoldDeadline] = [host.toCallerTime(this.deadline), host.toCallerTime(this.#maxHoldDeadline)];
-    const takeBy = deadline - Math.min(this.ttlMs / 10, (this.deadline - time) / 2); // leaves time for a keep-alive
+    const takeBy = deadline - this.#neededMs / 2; // only an outage or a pause of the process leaves less
     const session = this.sessionID;
     this.emit("granted", { session, token, names: this.names, term, predecessor, conflictToken, deadline, takeBy, maxHoldDeadline });
-    dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline));
+    dispatcher.expireAt(Math.min(this.deadline, this.#maxHoldDeadline, this.#giveBackAt));
   }
 
   /**
@@ -426,11 +415,11 @@ export class Session extends Task {
   #expireHold(time) {
     if (!this.#hasEnded) {
       const endsAt = Math.min(this.deadline, this.#maxHoldDeadline);
-      if (time < endsAt) return endsAt;
+      if (time < endsAt) return Math.min(endsAt, this.#expireUntakenGrant(time));
       if (endsAt === this.deadline) this.fail({ code: "SESSION_OVER", message: this.#describeExpiry() }, !this.isTaken);
       else this.fail({ code: "CLAIM_EXPIRED", message: "its maximum hold time (atMostMs) is over" });
     }
-    if (time >= this.deadline && !this.isTaken) return this.#withdrawUntakenGrant(time);
+    if (!this.isTaken) return Infinity; // the grant is being withdrawn
     const dropAt = Math.min(this.deadline, this.#endedAt + silenceTimeoutMs);
     if (time >= dropAt) this.#dropWrites({ code: "UNKNOWN_OUTCOME", message: `${this.name}: no node has confirmed the write in time` });
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
@@ -440,19 +429,15 @@ export class Session extends Task {
     return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
   }
 
-  /**
-   * Withdraws an expired grant under which no work has begun, so that it starts neither its lock delay nor its minimum hold time.
-   * After a pause of the process, the timer can fire before the caller's report is read. It returns when to look again.
-   * @param {number} time
-   */
-  #withdrawUntakenGrant(time) {
-    if (this.engine.host.takenGrants?.hasUnreadMessages) return time;
-    this.close({});
+  /** Gives the grant back if the caller has not taken it in time, and returns when to look again. @param {number} time */
+  #expireUntakenGrant(time) {
+    if (time < this.#giveBackAt) return this.#giveBackAt;
+    const message = `the event loop was blocked for ${this.#command.takeTimeoutMs / 1000} s, so the grant was given back`;
+    if (this.#tryGiveBack()) this.fail({ code: "SESSION_OVER", message }, true);
     return Infinity;
   }
 
   #describeExpiry() {
-    if (this.#hasMissedRenewal && !this.isTaken) return "the event loop was blocked when the lock was granted";
     const stalledMs = this.engine.stalledMs - this.#stalledMs;
     const { rejection } = this.engine.router;
     if (rejection) return `the cluster rejects the ${rejection.code === "UNAUTHENTICATED" ? "credential" : "client"}: ${rejection.message}`;

@@ -1,0 +1,87 @@
+// A grant that the caller has not taken is renewed, and then given back.
+
+import assert from "node:assert";
+import { test } from "node:test";
+import { acquire } from "../src/acquire.mjs";
+import { now } from "../src/clock.mjs";
+import { Session } from "../src/engine/session.mjs";
+import { GrantSlots } from "../src/grant-slots.mjs";
+import { ClaimOptions } from "../src/options.mjs";
+import { session, token } from "./fake-node.mjs";
+
+const ttlMs = 600_000;
+const takeTimeoutMs = 15_000;
+
+/** Returns a session of the engine that has handed a grant to its caller, with its events and the tasks that follow it. */
+function handOver() {
+  const grantSlots = new GrantSlots();
+  const slot = grantSlots.allocate();
+  const [events, followers] = [[], []];
+  const host = { grantSlots, labels: {}, emit: (event) => events.push(event), toCallerTime: (time) => time };
+  const dispatcher = { expireAt() {}, tasks: { has: () => true } };
+  const renewals = { add() {}, remove() {} };
+  const engine = { host, dispatcher, renewals, router: {}, emptySessions: new Set(), add: (task) => followers.push(task), remove() {} };
+  const claim = { name: "job", labels: {} };
+  const task = new Session(engine, { id: 1, operation: "acquire", name: "job", ttlMs, sessionTtlMs: ttlMs, claim, slot, takeTimeoutMs });
+  const link = { life: 7 };
+  task.nextRequest();
+  task.receive("openSession", { session }, link, task.beganAt);
+  task.nextRequest();
+  task.receive("acquire", { token }, link, task.beganAt);
+  const requests = () => followers.map((follower) => follower.nextRequest(link)[0]);
+  return { task, events, requests, take: () => grantSlots.tryTake(slot) };
+}
+
+test("an untaken grant is cancelled after its timeout, and cannot be taken afterwards", () => {
+  const { task, events, requests, take } = handOver();
+  assert.equal(task.expire(task.beganAt + takeTimeoutMs - 1), task.beganAt + takeTimeoutMs);
+  assert.deepEqual(requests(), []);
+  task.expire(task.beganAt + takeTimeoutMs);
+  assert.deepEqual([requests(), events.at(-1).mayRequeue, take()], [["cancelClaim"], true, false]);
+});
+
+test("a taken grant is not given back", () => {
+  const { task, events, requests, take } = handOver();
+  assert(take());
+  task.expire(task.beganAt + takeTimeoutMs);
+  assert.deepEqual([requests(), events.map(({ type }) => type)], [[], ["granted"]]);
+});
+
+test("an untaken grant that an operator breaks is cancelled without its caller", () => {
+  const { task, events, requests } = handOver();
+  task.onClaimEvent({ error: { code: "CLAIM_BROKEN", message: "broken" } }, task.beganAt);
+  assert.deepEqual([requests(), events.at(-1).mayRequeue], [["cancelClaim"], false]);
+});
+
+/** Calls acquire with an engine that grants each request, after a function has had the chance to spoil the grant. Returns the requests. */
+async function acquireWith(spoil) {
+  const grantSlots = new GrantSlots();
+  const commands = [];
+  let report;
+  const start = (command, listener) => {
+    const grant = { type: "granted", session, token, names: ["job"], deadline: Infinity, takeBy: Infinity, maxHoldDeadline: Infinity };
+    report = listener;
+    commands.push(command);
+    spoil({ attempt: commands.length, grant, giveBack: () => grantSlots.tryGiveBack(command.slot) });
+    report(grant);
+  };
+  const post = ({ op }) => {
+    if (op !== "close") return;
+    report({ type: "failed", failure: { code: "SESSION_OVER", message: "given back" }, mayRequeue: true });
+    report({ type: "closed", last: true });
+  };
+  const thread = { grantSlots, post, yieldIfDue() {}, drain() {}, retain() {}, release() {} };
+  const core = { thread, start, holds: new Set(), log() {} };
+  await acquire(core, new ClaimOptions("locks", "job", {}), new AbortController().signal, () => {});
+  return commands;
+}
+
+test("a call allows twice the time after each grant that was given back", async () => {
+  const commands = await acquireWith(({ attempt, giveBack }) => attempt < 3 && giveBack());
+  assert.deepEqual(commands.map((command) => command.takeTimeoutMs), [15_000, 30_000, 60_000]);
+});
+
+test("no work begins under a grant that is about to expire", async () => {
+  const commands = await acquireWith(({ attempt, grant }) => attempt === 1 && Object.assign(grant, { takeBy: now() - 1 }));
+  assert.equal(commands.length, 2);
+});
