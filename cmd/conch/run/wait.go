@@ -42,7 +42,7 @@ func waitFor[T any](
 	p.resetStatusTimer()
 	defer p.statusTimer.Stop()
 	go func() { // This goroutine ends when ctx is canceled, at the latest.
-		value, err := acquireWithRetry(ctx, p, claim)
+		value, err := acquireWithRetry(ctx, p, claim, find)
 		decided <- outcome{value, err}
 	}()
 	var stopped error

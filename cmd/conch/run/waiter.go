@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// waitTimeoutSlack is how long after --wait has expired conch still waits for a session, or for the response to --wait 0.
+	// waitTimeoutSlack is how long after --wait has expired the client still waits for the cell to report the timeout.
 	waitTimeoutSlack = 2 * time.Second
 	// minRequeueMessageInterval is the shortest time between two messages about a lost queue position.
 	minRequeueMessageInterval = time.Minute
@@ -72,6 +72,7 @@ func (r *Request) withWaiter(a *Program, f func(p *waiter) error) (err error) {
 // --wait time.
 func acquireWithRetry[T any](
 	ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error),
+	find blockerFinder,
 ) (T, error) {
 	var nothing T
 	a, r := p.program, p.request
@@ -79,7 +80,6 @@ func acquireWithRetry[T any](
 		return nothing, err
 	}
 	p.resetStatusTimer() // Connecting may have taken a long time.
-	claimCtx := ctx      // The client limits a queued request itself, and knows whether its timeout has expired in an outage.
 	if r.Try || r.HasWait {
 		timeout := a.Timeout
 		if r.HasWait {
@@ -91,9 +91,10 @@ func acquireWithRetry[T any](
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, timeout)
 		defer done()
-		if r.Try || r.Wait == 0 {
-			claimCtx = ctx
-		}
+	}
+	var lastBlocker atomic.Pointer[blocker]
+	if r.HasWait && r.Wait > 0 { // The cell reports the timeout late after an outage, which has stopped its clock.
+		defer time.AfterFunc(r.Wait+waitTimeoutSlack/2, func() { lastBlocker.Store(p.confirmBlocker(ctx, find)) }).Stop()
 	}
 	var backoff retryBackoff
 	var reported time.Time // when a lost queue position was last reported
@@ -106,7 +107,7 @@ func acquireWithRetry[T any](
 				p.resetStatusTimer()
 			}
 			var result T
-			result, err = claim(claimCtx, s, wait)
+			result, err = claim(ctx, s, wait)
 			if err == nil {
 				p.unconfirmed = nil // The grant shows that no earlier request blocks the lock.
 				return result, nil
@@ -114,11 +115,8 @@ func acquireWithRetry[T any](
 			err = p.deferUnconfirmed(err)
 		}
 		switch {
-		case errors.Is(err, sdk.ErrWaitTimedOut):
-			return nothing, err
-		case r.HasWait && ctx.Err() == context.DeadlineExceeded && IsOutage(err):
-			return nothing, exitWith(ExitNoCluster, fmt.Errorf("%s: %s %v expired while the cluster was unreachable: %s",
-				r.Description, cmp.Or(r.WaitFlag, "--wait"), r.Wait, describeTimeout(err)))
+		case r.HasWait && ctx.Err() == context.DeadlineExceeded:
+			return nothing, r.waitTimeoutError(lastBlocker.Load(), err)
 		case r.Try || ctx.Err() != nil || !errors.Is(err, sdk.ErrSessionExpired):
 			return nothing, err
 		}
@@ -132,6 +130,25 @@ func acquireWithRetry[T any](
 		case <-ctx.Done():
 		}
 	}
+}
+
+// confirmBlocker returns what the request waits for, or nil unless the cluster responds and has the request in its queue.
+func (p *waiter) confirmBlocker(ctx context.Context, find blockerFinder) *blocker {
+	c, s := p.clientAndSession()
+	if b, err := find(ctx, c, s); err == nil && b.description != "" {
+		return &b
+	}
+	return nil
+}
+
+// waitTimeoutError returns the error of a wait that has ended with err before the cell reported the timeout. Scripts take the conflict
+// exit code for "another process has the lock", so that code needs a blocker that the cluster has confirmed after the timeout.
+func (r *Request) waitTimeoutError(confirmed *blocker, err error) error {
+	expired := fmt.Sprintf("%s: %s %v expired", r.Description, cmp.Or(r.WaitFlag, "--wait"), r.Wait)
+	if confirmed != nil {
+		return exitWith(r.ConflictExitCode, fmt.Errorf("%s: %s", expired, confirmed.description))
+	}
+	return exitWith(ExitNoCluster, fmt.Errorf("%s while the cluster was unreachable: %s", expired, describeTimeout(err)))
 }
 
 // connect connects to the cluster and opens the first session.

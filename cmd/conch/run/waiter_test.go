@@ -156,6 +156,10 @@ func TestTimeoutInWorkingClusterIsNoOutage(t *testing.T) {
 	}
 }
 
+func findNoBlocker(context.Context, *sdk.Client, *sdk.Session) (blocker, error) {
+	return blocker{}, nil
+}
+
 // TestRequeuedRequestWaitsOnlyForRemainingWaitTime checks that a request that is queued again waits only for the remainder of --wait.
 func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -165,7 +169,7 @@ func TestRequeuedRequestWaitsOnlyForRemainingWaitTime(t *testing.T) {
 			waits = append(waits, wait)
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
-		})
+		}, findNoBlocker)
 		if code := exitCodeOf(err); code != ExitNoCluster {
 			t.Errorf("acquireWithRetry returned %v with exit code %d, want %d", err, code, ExitNoCluster)
 		}

@@ -64,14 +64,15 @@ Other jobs are reported only after a whole period without a run.
 
 If the cluster is unavailable, a call waits for it until --grace has passed since the due time. With
 --every and no --grace, it waits for half a period, and at most 10m. --timeout replaces that limit, and
-never limits CMD: for that, use --at-most.
+never limits CMD: for that, use --at-most. If CMD ends during an outage, but before the lock is lost,
+the call waits for the cluster once more, for up to --grace, and records the result.
 
 By default, a run that fails or crashes is not repeated in the same period. With --retry, CMD is
 restarted on any calling machine until it exits with code 0 or the period ends. Calls with --retry
 wait while another machine runs CMD, so that they can take over if it fails. The delay between
 retries doubles from 1s to at most 5m or a tenth of the period; with --attempts, all machines share it.
 To outlast an outage, set a minimum for all machines with --retry-delay.
---retry may repeat a successful run if the machine loses its connection before it records the success.
+--retry may repeat a successful run if the machine dies or is cut off before it records the success.
 
 With --join, the exit code is that of the period's run on any machine, 70 if that run was lost, and 75
 if the job is paused (see -E) or the period ended without a run.

@@ -35,7 +35,7 @@ the queue if its session expires. --wait limits the wait for the lock. So does -
 line, unless --wait or --try is set. CONCH_TIMEOUT limits only the wait for the cluster's first response.
 
 Conch returns the exit code of CMD, or 128+n if signal n killed CMD. The exit code is 75 if the lock
-was not acquired, and 70 if the lock was lost.
+was not acquired, 69 if the wait ended in an outage, and 70 if the lock was lost.
 
 CMD gets these environment variables:
 
