@@ -4,7 +4,10 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.time.ZoneOffset;
 
 /** A user's program with default settings, for chaos/rules. The file testdata/worker.go there describes its arguments. */
 final class RulesWorker {
@@ -27,13 +30,20 @@ final class RulesWorker {
       RulesWorker worker = new RulesWorker(conch, args[1]);
       switch (args[0]) {
         case "background" -> {
-          new Thread(() -> worker.lock(0)).start();
-          if ("fail".equals(input.readLine())) {
+          Thread caller = new Thread(() -> worker.lock(0));
+          caller.start();
+          String line = input.readLine();
+          for (; "cancel".equals(line); line = input.readLine()) {
+            caller.interrupt();
+          }
+          if ("fail".equals(line)) {
             throw new IOException("the main code fails");
           }
           return;
         }
         case "lead" -> report(() -> conch.lead("billing/outbox", "", worker::work));
+        case "once" -> report(() -> conch.once("billing/outbox", Schedule.cron("@yearly", ZoneOffset.UTC),
+            JobOptions.builder().attempts(2).build(), (lease, run) -> worker.work(lease)));
         default -> worker.lock(Long.parseLong(args[2]));
       }
       while (input.readLine() != null) {
@@ -68,6 +78,9 @@ final class RulesWorker {
       case "exit" -> System.exit(3);
       case "hang" -> Thread.sleep(Long.MAX_VALUE);
       default -> { }
+    }
+    while (kind.equals("gated") && !Files.exists(Path.of(System.getenv("GATE")))) {
+      Thread.sleep(100);
     }
     while (kind.equals("steps")) {
       Thread.sleep(100);
