@@ -35,15 +35,17 @@ const (
 // A cell is one row running against one client, with a node of its own.
 type cell struct {
 	*testing.T
-	client  client
-	differs bool // the row expects this client to differ from the others
-	tools   *toolbox
-	node    *cluster.Node
-	dir     string
+	client    client
+	differs   bool // the row expects this client to differ from the others
+	isDelayed bool // the row expects this client to hand over after the lock delay
+	tools     *toolbox
+	node      *cluster.Node
+	dir       string
 
 	operator    *sdk.Client
 	operatorEnv []string // also the environment of the rivals
 	workerEnv   []string
+	rivalTTL    time.Duration // by default, it outlasts every outage
 }
 
 func startCell(t *testing.T, tools *toolbox, c client, differs bool) *cell {
@@ -55,6 +57,7 @@ func startCell(t *testing.T, tools *toolbox, c client, differs bool) *cell {
 	nodes.Disconnect()
 	env := slices.Clip(append(tools.environment(), "CONCH_ENDPOINTS="+nodes.Endpoints()[0]))
 	started := &cell{T: t, client: c, differs: differs, tools: tools, node: nodes.Nodes()[0], dir: dir, operatorEnv: env, workerEnv: env}
+	started.rivalTTL = 10 * time.Minute
 	started.connectOperator("")
 	return started
 }
@@ -88,12 +91,10 @@ func (c *cell) startQueued(call, work string, waitSeconds int) (rival, worker *p
 	return rival, worker
 }
 
-// startRival starts a conch command whose TTL outlasts every outage. It prints one line "working", and SIGTERM makes it release.
+// startRival starts a conch command. It prints one line "working", and SIGTERM makes it release.
 func (c *cell) startRival(call, name string) *process {
-	args := []string{
-		c.tools.binary, commandOf(call), name, "--ttl=10m", "--timeout=1m", "--label=host=" + rivalHost,
-		"--", "sh", "-c", shellWork["hang"],
-	}
+	args := append(c.tools.conchCommand(call, name), "--ttl="+c.rivalTTL.String(), "--timeout=1m", "--label=host="+rivalHost,
+		"--", "sh", "-c", shellWork["hang"])
 	return startProcess(c.T, args, c.operatorEnv, true)
 }
 

@@ -28,8 +28,11 @@ func transfer(c *cell, _ *process) time.Time {
 
 // handOverLimit returns the time that a program's end may cost. The session of a client that differs has to expire.
 func (c *cell) handOverLimit() time.Duration {
-	if c.differs {
+	switch {
+	case c.differs:
 		return afterExpiry
+	case c.isDelayed:
+		return lockDelay + atOnce
 	}
 	return atOnce
 }

@@ -24,25 +24,6 @@ func outerLost(call string) func(*cell) {
 	}
 }
 
-func childOutlivesLoss(c *cell) {
-	worker := c.startHolder("lock", "child")
-	successor := c.startSuccessor("lock", 1)
-	next := successor.expect(working, c.depose("lock"), lockDelay+atOnce)
-	worker.expectEver("^stopped$")
-	worker.forbid(working, next.at, "the successor had started")
-}
-
-// waiterHangs checks that a grant leads to work. A client that differs hangs, and must let the grant pass to the successor.
-func waiterHangs(c *cell) {
-	rival, worker := c.startQueued("lead", "steps", 0)
-	next, limit := worker, atOnce
-	if c.differs {
-		next, limit = c.startSuccessor("lead", 2), afterExpiry
-		worker.expect("^hanging$", worker.signal(syscall.SIGUSR2), atOnce)
-	}
-	next.expect(working, rival.signal(syscall.SIGTERM), limit)
-}
-
 // leaderHangs checks that begun work keeps its grant. A client that differs also warns.
 func leaderHangs(c *cell) {
 	worker := c.startHolder("lead", "hang")

@@ -3,6 +3,8 @@
 package rules
 
 import (
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 )
@@ -27,11 +29,14 @@ const (
 	longOutage = 15 * time.Second
 )
 
+// outage is the outcome of a call that has failed because the cluster is unreachable.
+const outage = "error.*(?i:unavailable|no (node|endpoint|response)|without a response)"
+
 func firstCallInOutage(c *cell) {
 	c.stopNode()
 	worker := c.start("lock", "brief", 0)
 	began := time.Now()
-	end := worker.expectOutcome("error", began, silenceTimeout+startTime)
+	end := worker.expectOutcome(outage, began, silenceTimeout+startTime)
 	if waited := end.at.Sub(began); waited < silenceTimeout-time.Second {
 		c.Errorf("the call failed after %v, want it to wait for %v", waited, silenceTimeout)
 	}
@@ -41,7 +46,7 @@ func laterCallInOutage(c *cell) {
 	worker := c.start("lock", "brief", 0)
 	worker.expectEver(ended + "done")
 	c.stopNode()
-	worker.expectOutcome("error|not-granted", worker.tell("again"), 2*time.Second+silenceTimeout+atOnce)
+	worker.expectOutcome(outage, worker.tell("again"), 2*time.Second+silenceTimeout+atOnce)
 }
 
 // awaitFirstContact waits until an outage no longer meets a queued worker's first call. The request of conch lock can be in the queue
@@ -71,10 +76,69 @@ func timeoutEndsInOutage(c *cell) {
 	queued := time.Now()
 	c.awaitFirstContact(worker)
 	c.stopNode()
-	end := worker.expectOutcome("error|not-granted", queued, timeout+silenceTimeout+atOnce)
+	end := worker.expectOutcome(outage, queued, timeout+silenceTimeout+atOnce)
 	if waited := end.at.Sub(queued); waited < timeout-atOnce {
 		c.Errorf("the wait ended after %v, want %v", waited, timeout)
 	}
+}
+
+// timeoutEndsWhileNodeHangs lets the timeout expire while the client still has its connection and its session.
+func timeoutEndsWhileNodeHangs(c *cell) {
+	const timeout, notice = 20 * time.Second, 3 * time.Second
+	_, worker := c.startQueued("lock", "brief", int(timeout.Seconds()))
+	queued := time.Now()
+	time.Sleep(timeout - notice)
+	must(c.T, c.node.Signal(syscall.SIGSTOP))
+	limit := timeout + silenceTimeout + atOnce
+	if c.client == command { // The command tries to withdraw its request before it exits.
+		limit += atOnce
+	}
+	worker.expectOutcome(outage, queued, limit)
+}
+
+// timeoutEndsAfterOutage checks that an outage that is over does not change the answer, although it has stopped the cluster's clock.
+func timeoutEndsAfterOutage(c *cell) {
+	const timeout = 30 * time.Second
+	_, worker := c.startQueued("lock", "brief", int(timeout.Seconds()))
+	queued := time.Now()
+	c.awaitFirstContact(worker)
+	c.pauseNode(4 * time.Second)
+	worker.expectOutcome("not-granted", queued, timeout+silenceTimeout+atOnce)
+}
+
+func recreate(c *cell)       { must(c.T, os.RemoveAll(c.node.Data)) }
+func recoverMembers(c *cell) { c.conch("members", "recover", "--data-dir", c.node.Data) }
+
+// queuedInReplacedCluster checks that a waiter queues again in a cluster that does not know its session. The cluster is back before the
+// waiter's own deadline.
+func queuedInReplacedCluster(call string, replace func(*cell)) func(*cell) {
+	return func(c *cell) {
+		c.rivalTTL = ttl // A recovered cluster waits for the holders that it has known.
+		rival, worker := c.startQueued(call, "steps", 0)
+		c.awaitFirstContact(worker)
+		c.stopNode()
+		rival.signal(syscall.SIGKILL)
+		replace(c)
+		worker.expect(working, c.restartNode(), afterExpiry+retryTime)
+		worker.forbid(ended, time.Time{}, "no operator has ended the session")
+	}
+}
+
+// jobEndsInOutage checks that a job that has succeeded under its lock is repeated by neither its caller nor another.
+func jobEndsInOutage(c *cell) {
+	gate := filepath.Join(c.dir, "gate")
+	c.workerEnv = append(c.workerEnv, "GATE="+gate)
+	worker := c.startHolder("once", "gated")
+	rival := c.startSuccessor("once", 1)
+	stopped := c.stopNode()
+	must(c.T, os.WriteFile(gate, nil, 0o600))
+	time.Sleep(longOutage)
+	restarted := c.restartNode()
+	worker.expectOutcome("done", restarted, startTime+atOnce)
+	rival.expectOutcome("done", restarted, startTime+2*atOnce)
+	worker.forbid(working, stopped, "the job had succeeded")
+	rival.forbid(working, time.Time{}, "the job had succeeded")
+	c.conch("jobs", "ls", "--check", name)
 }
 
 func candidateStartsInOutage(c *cell) {

@@ -17,7 +17,7 @@ import (
 )
 
 // outcomeOfExitCode translates the exit codes of the command into the outcomes that the other workers print.
-var outcomeOfExitCode = map[int]string{0: "done", 70: "lost", 75: "not-granted"}
+var outcomeOfExitCode = map[int]string{0: "done", 69: "error unavailable", 70: "lost", 75: "not-granted"}
 
 // A process is a running program, with all that it and its children have printed.
 type process struct {

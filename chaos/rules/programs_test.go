@@ -42,6 +42,7 @@ var shellWork = map[string]string{
 	"fail":   "echo working; false",
 	"exit":   "echo working; exit 3",
 	"hang":   "echo working; exec sleep 3600",
+	"gated":  `echo working; until [ -e "$GATE" ]; do sleep 0.1; done`,
 	"child":  `exec "$CHILD"`,
 	"nested": `echo outer; "$BINARY" lock inner -- echo working; true`,
 }
@@ -113,7 +114,7 @@ func (b *toolbox) writeGuideLeaders(t *testing.T) {
 		command: {b.binary, "elect", name, "--", "sh", "-c", shellWork["steps"]},
 		java:    javaCommand,
 		threads: {programs.Path(t, "python3"), write("leader.py", example("clients/python/README.md", "signal.SIGTERM"))},
-		asyncio: {programs.Path(t, "python3"), b.path("chaos/rules/testdata/worker_asyncio.py"), "service", "steps", "0"},
+		asyncio: {programs.Path(t, "python3"), write("service.py", example("clients/python/README.md", "add_signal_handler"))},
 		node:    {"node", write("leader.mjs", example("clients/node/README.md", "SIGTERM"))},
 	}
 }
@@ -131,7 +132,7 @@ func (b *toolbox) workerCommand(t *testing.T, c client, call, work string, waitS
 	var program []string
 	switch c {
 	case command:
-		program = []string{b.binary, commandOf(call), name}
+		program = b.conchCommand(call, name)
 		if waitSeconds > 0 {
 			program = append(program, fmt.Sprintf("--wait=%ds", waitSeconds))
 		}
@@ -152,12 +153,15 @@ func (b *toolbox) workerCommand(t *testing.T, c client, call, work string, waitS
 	return slices.Concat(program, []string{call, work, strconv.Itoa(waitSeconds)})
 }
 
-// commandOf returns the conch command that makes a worker's call.
-func commandOf(call string) string {
-	if call == "lead" {
-		return "elect"
+// conchCommand returns the start of the conch command that makes a worker's call.
+func (b *toolbox) conchCommand(call, name string) []string {
+	switch call {
+	case "lead":
+		return []string{b.binary, "elect", name}
+	case "once":
+		return []string{b.binary, "once", name, "--cron=@yearly", "--tz=UTC", "--attempts=2"}
 	}
-	return "lock"
+	return []string{b.binary, "lock", name}
 }
 
 func (b *toolbox) environment() []string {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 // TestAllClientsFollowTheRules runs the cells side by side. They mostly wait, so they do not use t.Parallel, which would run only a few
 // at a time.
 func TestAllClientsFollowTheRules(t *testing.T) {
-	tier.Require(t, tier.Rules, "it waits for about four minutes")
+	tier.Require(t, tier.Rules, "it waits for about five minutes")
 	testenv.RequireIdle(t, "the clients have the default TTL and timeouts")
 	tools := newToolbox(t)
 	slots := make(chan struct{}, maxRunningCells)
@@ -48,7 +48,9 @@ func TestAllClientsFollowTheRules(t *testing.T) {
 					if differs {
 						t.Log("this client differs:", r.differs.reason)
 					}
-					r.run(startCell(t, tools, c, differs))
+					cell := startCell(t, tools, c, differs)
+					cell.isDelayed = slices.Contains(r.delays.clients, c)
+					r.run(cell)
 				})
 				started <- false
 				<-slots

@@ -1,19 +1,29 @@
 // Worker is a user's Go program with default settings and without a signal handler. The workers of all languages take the arguments
 // CALL WORK WAIT, and use the name "billing/outbox".
 //
-// CALL is lock, lead, or background. With background, the lock call runs beside the main code, which reads a line: after "return" the
-// main code ends, and after "fail" it fails. WAIT is the timeout of the lock call in seconds, or 0. WORK is one of these:
+// CALL is lock, lead, once, or background. With once, the work is a yearly job with two attempts; Go has no such call. With background,
+// the lock call runs beside the main code, which reads lines:
+//
+//	cancel   cancel the call, and read on
+//	timeout  in asyncio: let a timeout around the call expire, and read on
+//	close    close the client, and end
+//	return   end, and close the client only if the language does that on the way out
+//	fail     fail
+//
+// WAIT is the timeout of the lock call in seconds, or 0. WORK is one of these:
 //
 //	steps   print "working" every 0.1 s until the lock is lost
 //	brief   print "working", and return
 //	fail    print "working", and fail
 //	exit    print "working", and exit from the process
 //	hang    print "working", and block for ever
-//	child   run the script in the variable CHILD, and send it SIGTERM after a loss
+//	gated   print "working", and return when the file in the variable GATE exists
+//	child   run the script in the variable CHILD, and send it SIGTERM after a loss or cancellation
 //	nested  print "outer", and do brief work under the lock "inner"
 //
 // After the call, a worker prints "ended" with the outcome: done, lost, not-granted or error. It then keeps its client open. For each
-// line of input, it repeats the lock call with a timeout of 2 s. SIGUSR2 blocks the event loop of a worker that has one.
+// line of input, it repeats the lock call with a timeout of 2 s. If a worker has an event loop, SIGUSR2 blocks the loop for the time in
+// the variable BLOCK_SECONDS.
 package main
 
 import (
@@ -58,27 +68,31 @@ func main() {
 	w, input := worker{client, os.Args[2]}, bufio.NewScanner(os.Stdin)
 	switch call {
 	case "background":
-		go w.lock(wait)
-		if input.Scan() && input.Text() == "fail" {
+		ctx, cancel := context.WithCancel(context.Background())
+		go w.lock(ctx, wait)
+		for input.Scan() && input.Text() == "cancel" {
+			cancel()
+		}
+		if input.Text() == "fail" {
 			log.Fatal("the main code fails")
 		}
 		return
 	case "lead":
 		report(client.Lead(context.Background(), "billing/outbox", w.work))
 	default:
-		w.lock(wait)
+		w.lock(context.Background(), wait)
 	}
 	for input.Scan() {
-		w.lock(2 * time.Second)
+		w.lock(context.Background(), 2*time.Second)
 	}
 }
 
-func (w worker) lock(wait time.Duration) {
+func (w worker) lock(ctx context.Context, wait time.Duration) {
 	var options []sdk.LockOption
 	if wait > 0 {
 		options = append(options, sdk.WithWait(wait))
 	}
-	report(w.client.Do(context.Background(), "billing/outbox", w.work, options...))
+	report(w.client.Do(ctx, "billing/outbox", w.work, options...))
 }
 
 func (w worker) work(ctx context.Context, _ sdk.Token) error {

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { writeSync } from "node:fs";
+import { existsSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Lost, NotGranted } from "../../../clients/node/conch.mjs";
@@ -10,14 +10,15 @@ import { Client, Lost, NotGranted } from "../../../clients/node/conch.mjs";
 const [call, kind, wait] = process.argv.slice(2);
 /** @param {string} line */
 const say = (line) => writeSync(1, `${line}\n`);
-const blockLoop = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+const blockLoop = (seconds = Infinity) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000 * seconds);
 /** @type {import("../../../clients/node/conch.mjs").ClientOptions["logger"]} */
 const logger = { info: (message) => say(`INFO ${message}`), warn: (message) => say(`WARNING ${message}`) };
 const client = new Client(undefined, { logger });
+const stop = new AbortController();
 
 /** @param {import("../../../clients/node/conch.mjs").Claim} lock */
 async function work(lock) {
-  const { signal } = lock;
+  const signal = AbortSignal.any([lock.signal, stop.signal]);
   if (kind === "nested") {
     say("outer");
     await client.lock("inner", { under: [lock] }, () => say("working"));
@@ -31,6 +32,9 @@ async function work(lock) {
   if (kind === "fail") throw new Error("the work fails");
   if (kind === "exit") process.exit(3);
   if (kind === "hang") blockLoop();
+  if (kind === "gated") {
+    while (!existsSync(String(process.env.GATE))) await sleep(100, undefined, { signal });
+  }
   if (kind !== "steps") return;
   for (;;) {
     await sleep(100, undefined, { signal });
@@ -49,18 +53,24 @@ async function report(pending) {
   }
 }
 
-/** @param {number} seconds */
-const runLocked = (seconds) => report(client.lock("billing/outbox", seconds ? { waitMs: 1000 * seconds } : {}, work));
+/** @param {number} seconds @param {AbortSignal} [signal] */
+const runLocked = (seconds, signal) => report(client.lock("billing/outbox", { signal, ...(seconds && { waitMs: 1000 * seconds }) }, work));
 
 process.on("SIGUSR2", () => {
   say("hanging");
-  blockLoop();
+  blockLoop(Number(process.env.BLOCK_SECONDS));
 });
 if (call === "background") {
-  void runLocked(0);
-  const [line] = await once(createInterface({ input: process.stdin }), "line");
-  if (line === "fail") throw new Error("the main code fails");
-  process.exit(0);
+  void runLocked(0, stop.signal);
+  for await (const line of createInterface({ input: process.stdin })) {
+    if (line === "fail") throw new Error("the main code fails");
+    if (line === "close") await client.close();
+    if (line !== "cancel") process.exit(0);
+    stop.abort();
+  }
+} else if (call === "once") {
+  await report(client.once("billing/outbox", { cron: "@yearly", timeZone: "UTC", attempts: 2 }, work));
+} else {
+  await (call === "lead" ? report(client.lead("billing/outbox", work)) : runLocked(Number(wait)));
 }
-await (call === "lead" ? report(client.lead("billing/outbox", work)) : runLocked(Number(wait)));
 createInterface({ input: process.stdin }).on("line", () => runLocked(2));

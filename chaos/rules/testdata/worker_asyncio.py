@@ -1,4 +1,4 @@
-"""A user's asyncio program. worker.go describes its arguments. The CALL service is lead with the guide's shutdown, but without FastAPI."""
+"""A user's asyncio program. worker.go describes its arguments."""
 
 import asyncio
 import logging
@@ -21,9 +21,13 @@ def block_loop() -> None:
     time.sleep(3600)
 
 
+def is_gate_open() -> bool:
+    return os.path.exists(os.environ["GATE"])
+
+
 def hang_on_signal() -> None:
     say("hanging")
-    block_loop()
+    time.sleep(float(os.environ["BLOCK_SECONDS"]))
 
 
 async def work(client: conch.AsyncClient) -> None:
@@ -45,6 +49,8 @@ async def work(client: conch.AsyncClient) -> None:
         sys.exit(3)
     if WORK == "hang":
         block_loop()
+    while WORK == "gated" and not is_gate_open():
+        await asyncio.sleep(0.1)
     while WORK == "steps":
         await asyncio.sleep(0.1)
         say("working")
@@ -59,7 +65,29 @@ async def lead(client: conch.AsyncClient) -> None:
     await client.lead("billing/outbox", lambda _: work(client))
 
 
-async def report(call: Awaitable[None]) -> None:
+async def run_until(timeout: asyncio.Timeout, client: conch.AsyncClient) -> None:
+    try:
+        async with timeout:
+            await run_locked(client, None)
+    except (asyncio.CancelledError, TimeoutError) as error:
+        say(f"ended error {error!r}")
+
+
+async def run_in_background(client: conch.AsyncClient, lines: asyncio.StreamReader) -> None:
+    timeout = asyncio.timeout(None)
+    task = asyncio.create_task(run_until(timeout, client))
+    async for line in lines:
+        if line == b"cancel\n":
+            task.cancel()
+        elif line == b"timeout\n":
+            timeout.reschedule(0)
+        elif line == b"fail\n":
+            raise OSError("the main code fails")
+        else:
+            return
+
+
+async def report(call: Awaitable[object]) -> None:
     try:
         await call
         say("ended done")
@@ -76,14 +104,10 @@ async def main() -> None:
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     loop.add_signal_handler(signal.SIGUSR2, hang_on_signal)
     async with conch.AsyncClient() as client:
-        if CALL == "service":
-            task = asyncio.create_task(lead(client))
-            loop.add_signal_handler(signal.SIGTERM, task.cancel)
-            await asyncio.wait([task])
-        elif CALL == "background":
-            task = asyncio.create_task(run_locked(client, None))
-            if await lines.readline() == b"fail\n":
-                raise OSError("the main code fails")
+        if CALL == "background":
+            await run_in_background(client, lines)
+        elif CALL == "once":
+            await report(client.once("billing/outbox", lambda _lock, _run: work(client), cron="@yearly", zone="UTC", attempts=2))
         else:
             await report(lead(client) if CALL == "lead" else run_locked(client, float(WAIT) or None))
             async for _ in lines:

@@ -35,6 +35,8 @@ def work(lock: conch.Claim) -> None:
         sys.exit(3)
     if WORK == "hang":
         time.sleep(3600)
+    while WORK == "gated" and not os.path.exists(os.environ["GATE"]):
+        time.sleep(0.1)
     while WORK == "steps" and not lock.wait_lost(0.1):
         say("working")
 
@@ -44,7 +46,7 @@ def run_locked(wait: Optional[float]) -> None:
         work(lock)
 
 
-def report(call: Callable[[], None]) -> None:
+def report(call: Callable[[], object]) -> None:
     try:
         call()
         say("ended done")
@@ -61,6 +63,9 @@ def main() -> None:
         threading.Thread(target=run_locked, args=(None,), daemon=True).start()
         if input() == "fail":
             raise OSError("the main code fails")
+        return
+    if CALL == "once":
+        report(lambda: conch.once("billing/outbox", lambda lock, _: work(lock), cron="@yearly", zone="UTC", attempts=2))
         return
     report(lambda: conch.lead("billing/outbox", work) if CALL == "lead" else run_locked(float(WAIT) or None))
     for _ in sys.stdin:
