@@ -56,6 +56,12 @@ def break_lock(lock):
     cli("locks", "break", lock.name, "--token", lock.token, "--reason", "test")
 
 
+def end_lock_delays(client):
+    """Act as if the lock delay of the client's cancelled work were over."""
+    engine = client._engines.current
+    engine.post(engine.end_delays)
+
+
 @contextlib.contextmanager
 def raises(code):
     with pytest.raises(conch.ConchError) as caught:

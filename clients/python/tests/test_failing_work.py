@@ -107,7 +107,7 @@ def test_lead_outlasts_the_cancellation_of_a_subtask(name, caplog):
 
     async def main():
         async with conch.AsyncClient() as client:
-            worker = asyncio.ensure_future(client.lead(name, work))
+            worker = asyncio.ensure_future(client.lead(name, work, lock_delay=0))
             await async_until(lambda: len(terms) == 2 or worker.done())
             assert not worker.done()
             worker.cancel()
@@ -164,7 +164,7 @@ def test_cancellation_ends_lead_whatever_the_cleanup_does(name, deposed, cleanup
                 raise OSError("cannot roll back")
 
         async with conch.AsyncClient() as client:
-            worker = asyncio.ensure_future(client.lead(name, work))
+            worker = asyncio.ensure_future(client.lead(name, work, lock_delay=0))
             await asyncio.wait_for(waiting.wait(), TIMEOUT)
             worker.cancel()
             await asyncio.wait([worker])

@@ -291,7 +291,7 @@ def test_a_standby_keeps_its_place_through_an_outage(name, relay, relayed, kind)
             waiting, giving_up = pool.submit(standby.acquire), pool.submit(limited.acquire)
             session = until(lambda: limited.session and standby.session)
             relay.cut()
-            assert not giving_up.result(TIMEOUT)
+            assert giving_up.exception(TIMEOUT).code == "UNAVAILABLE"
             relay.heal()
         assert waiting.result(TIMEOUT) and standby.session == session and standby.remaining() > 0.9
 

@@ -88,7 +88,7 @@ def test_a_cancelled_job_fails_without_a_retry(name):
             started.set()
             await asyncio.Event().wait()
 
-        task = asyncio.ensure_future(conch.AsyncClient().once(name, job, every=YEAR, retry=True))
+        task = asyncio.ensure_future(conch.AsyncClient().once(name, job, every=YEAR, retry=True, lock_delay=0))
         await started.wait()
         task.cancel()
         await asyncio.wait([task])

@@ -1,14 +1,16 @@
-"""Calls of once that begin while the cluster is unavailable."""
+"""Calls of once that begin or end while the cluster is unavailable."""
 
+import asyncio
 import contextlib
+import json
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from conch import _dispatcher, _schedule
+from conch import _closing, _dispatcher, _once, _schedule
 from relay import Relay
-from support import TIMEOUT, cli, raises, until
+from support import TIMEOUT, cli, free, raises, rpc, until
 
 
 def test_the_job_runs_when_the_cluster_returns(relay, relayed, name, monkeypatch, caplog):
@@ -27,6 +29,81 @@ def test_the_wait_ends_with_the_grace_time(relay, relayed, name, monkeypatch):
     relay.cut()
     with raises("UNAVAILABLE"):
         relayed.once(name, print, cron="@yearly", zone="UTC", grace=2)
+
+
+def runs(name):
+    return [(run.get("attempt", 1), run.get("exit")) for run in json.loads(conch.get(f"once/{name}"))["runs"]]
+
+
+@contextlib.contextmanager
+def outage_at_the_end_of_a_job(relay, relayed, name, monkeypatch, caplog, error=None):
+    """Yield the call and the lock of a job that has ended under its lock, in an outage that has since cost the lock."""
+    locks = []
+
+    def job(lock, _):
+        locks.append(lock)
+        outage.setattr(_dispatcher, "_SILENCE_TIMEOUT", 0.1)
+        relay.cut()
+        if error:
+            raise error
+        return "done"
+
+    monkeypatch.setattr(_once, "_OUTAGE_PAUSE", 0.05)
+    with ThreadPoolExecutor(1) as threads:
+        with monkeypatch.context() as outage:
+            call = threads.submit(relayed.once, name, job, cron="@yearly", zone="UTC", attempts=1 if error else 2)
+            until(lambda: "waiting for the cluster to record" in caplog.text or "not be recorded" in caplog.text)
+        locks[0]._hold().deadline = 0
+        assert not locks[0].locked()
+        yield call, locks[0]
+
+
+@pytest.mark.parametrize("error", [None, OSError("the job has failed")], ids=["success", "failure"])
+def test_a_result_is_recorded_after_an_outage_before_the_lock_passes_on(relay, relayed, name, monkeypatch, caplog, error):
+    with outage_at_the_end_of_a_job(relay, relayed, name, monkeypatch, caplog, error) as (call, _):
+        relay.operations.clear()
+        relay.heal()
+        assert call.exception(TIMEOUT) is error and (error or (call.result().value, call.result().record_error) == ("done", None))
+    until(lambda: free(name))
+    assert runs(name) == [(1, 1 if error else 0)]
+    assert relay.operations.index("txn") < relay.operations.index("closeSession")
+
+
+def test_a_late_result_leaves_a_later_attempt_alone(relay, relayed, name, monkeypatch, caplog):
+    with outage_at_the_end_of_a_job(relay, relayed, name, monkeypatch, caplog) as (call, lock):
+        rpc("CloseSession", session=lock.session)
+        with pytest.raises(ZeroDivisionError):
+            conch.once(name, lambda *_: 1 / 0, cron="@yearly", zone="UTC", attempts=2)
+        before = conch.get(f"once/{name}")
+        relay.heal()
+        assert call.result(TIMEOUT).value == "done"
+    assert conch.get(f"once/{name}") == before
+
+
+def test_the_tries_to_record_a_result_end_with_the_grace_time(relay, relayed, name, monkeypatch):
+    def job(lock, _):
+        lock._hold().ttl = 0  # the tries last for at least the TTL
+        for module in _closing, _dispatcher:
+            monkeypatch.setattr(module, "_SILENCE_TIMEOUT", 0.1)
+        relay.cut()
+        return "done"
+
+    result = relayed.once(name, job, cron="@yearly", zone="UTC", grace=1)
+    assert (result.value, result.record_error.code) == ("done", "UNAVAILABLE")
+
+
+def test_a_cancelled_job_does_not_wait_for_the_end_of_an_outage(relay, name, monkeypatch):
+    async def job(*_):
+        monkeypatch.setattr(_dispatcher, "_SILENCE_TIMEOUT", 0.1)
+        relay.cut()
+        await asyncio.wait_for(asyncio.sleep(TIMEOUT), 0)
+
+    async def main():
+        async with asyncio.timeout(TIMEOUT):
+            with pytest.raises(TimeoutError):
+                await conch.AsyncClient(relay.endpoint).once(name, job, cron="@yearly", zone="UTC")
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("cause", ["certificate verify failed", "does not use TLS"])

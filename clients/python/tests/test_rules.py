@@ -61,7 +61,44 @@ def test_a_timeout_ends_a_wait_during_an_outage(name, relay, relayed, monkeypatc
         until(lambda: waiter.session)
         relayed.get(name)  # the client has handled the first response
         relay.cut()
-        assert waiting.result(TIMEOUT / 2) is False
+        error = waiting.exception(TIMEOUT / 2)
+        assert type(error) is conch.ConchError and error.code == "UNAVAILABLE"
+
+
+def test_a_timeout_behind_a_thread_that_waits_for_the_cluster_is_an_outage(name, relay, relayed, monkeypatch):
+    monkeypatch.setattr(conch._lock, "_OUTAGE_GRACE", 0)
+    lock = relayed.lock(name)
+    with ThreadPoolExecutor(1) as pool:
+        with conch.lock(name):
+            waiting = pool.submit(lock.acquire)
+            until(lambda: queued(name))
+            assert lock.acquire(timeout=0.001) is False
+            relay.cut()
+            until(lambda: relayed._engines.current.dispatcher.router.failing_since)
+            with raises("UNAVAILABLE"):
+                lock.acquire(timeout=0.001)
+            relay.heal()
+        assert waiting.result(TIMEOUT)
+
+
+def test_a_timeout_that_a_reachable_cluster_reports_late_is_no_outage(name, relay, relayed, monkeypatch):
+    monkeypatch.setattr(_session._Session, "_timeout_at", lambda session, _: 0 if session._was_queued else float("inf"))
+    with conch.lock(name):
+        assert relayed.lock(name, wait=600).acquire() is False
+
+
+@pytest.mark.parametrize("kind", ["lock", "elect"])
+def test_a_waiter_queues_again_if_the_cluster_does_not_know_its_session(name, relay, relayed, kind):
+    waiter = getattr(relayed, kind)(name)
+    with ThreadPoolExecutor(1) as pool:
+        with getattr(conch, kind)(name):
+            waiting = pool.submit(waiter.acquire)
+            session = until(lambda: waiter.session)
+            relay.cut()
+            rpc("CloseSession", session=session)  # long before the waiter's deadline
+            relay.heal()
+            until(lambda: waiting.done() or waiter.session not in ("", session))
+        assert waiting.result(TIMEOUT)
 
 
 def test_lead_waits_for_a_cluster_that_starts_later(name, relay, relayed, caplog, monkeypatch):
@@ -165,140 +202,7 @@ def test_the_release_of_a_named_lock_ends_no_wait(client, name):
         assert waiting.result(TIMEOUT)
 
 
-@pytest.mark.parametrize("call", ["lock", "lead", "once"])
-@pytest.mark.parametrize("returns", [False, True], ids=["raises", "returns"])
-def test_cancelled_work_gets_the_lock_delay_unless_it_returns(name, call, returns):
-    holds = []
-
-    async def work(lock, *_):
-        if holds:
-            raise SystemExit
-        holds.append(lock._hold())
-        cli("sessions", "end", lock.session, "--reason", "test")
-        with contextlib.suppress(*[asyncio.CancelledError] * returns):
-            await asyncio.sleep(TIMEOUT)
-
-    async def main():
-        async with conch.AsyncClient() as client:
-            with pytest.raises((conch.Lost, conch.NotGranted, SystemExit)):
-                if call == "lock":
-                    async with client.lock(name, lock_delay=600) as lock:
-                        await work(lock)
-                elif call == "lead":
-                    await client.lead(name, work, wait=0, lock_delay=600)
-                else:
-                    await client.once(name, work, every=YEAR, lock_delay=600)
-
-    asyncio.run(main())
-    successor = (conch.elect if call == "lead" else conch.lock)(name)
-    assert successor.acquire(blocking=False) == returns
-    holds[0].confirm_at = _now()  # the lock delay is over
-    assert returns or successor.acquire(timeout=TIMEOUT)
-    successor.release()
-
-
-@pytest.mark.parametrize(
-    ("outer", "inner"), [("elect", "lock"), ("under", "lock"), ("lock", "uncancelled"), ("lock", "task"), ("lock", "once")]
-)
-def test_the_loss_of_an_outer_lock_delays_the_release_of_an_inner_lock(name, outer, inner):
-    holds = []
-
-    async def work(lock, *_):
-        holds.append(lock._hold())
-        cli("sessions", "end", holds[0].session, "--reason", "test")
-        await asyncio.sleep(TIMEOUT)
-
-    async def lock_inner(client, **options):
-        async with client.lock(name + "/inner", lock_delay=600, cancel_on_loss=inner != "uncancelled", **options) as lock:
-            await work(lock)
-
-    async def main():
-        async with conch.AsyncClient() as client:
-            with pytest.raises((conch.Lost, asyncio.CancelledError)):
-                if outer == "under":
-                    held = client.lock(name, cancel_on_loss=True)
-                    await held.acquire()
-                    holds.append(held._hold())
-                    await lock_inner(client, under=[held])
-                async with getattr(client, outer)(name) as held:
-                    holds.append(held._hold())
-                    running = client.once(name + "/inner", work, every=YEAR, lock_delay=600) if inner == "once" else lock_inner(client)
-                    await (asyncio.ensure_future(running) if inner == "task" else running)
-
-    asyncio.run(main())
-    assert not free(name + "/inner") and holds[1].confirm_at == holds[0]._ended_at + 600
-    holds[1].confirm_at = _now()  # the lock delay is over
-    until(lambda: free(name + "/inner"))
-
-
-@pytest.mark.parametrize(
-    ("outer", "inner", "is_delayed"),
-    [
-        ("lock", "cancelled", True),
-        ("lead", "cancelled", True),
-        ("uncancelled", "cancelled", True),
-        ("lock", "acquired", True),
-        ("lock", "checked", True),
-        ("lock", "caught", False),
-        ("lock", "uncancelled", False),
-    ],
-)
-def test_the_loss_of_an_inner_lock_delays_the_release_of_an_outer_lock(name, outer, inner, is_delayed):
-    holds = []
-
-    async def lose(lock):
-        holds.append(lock._hold())
-        break_lock(lock)
-        if inner in ("checked", "uncancelled"):
-            until(lambda: not lock.locked())  # it blocks the event loop, so no cancellation arrives
-            lock.check()
-        await asyncio.sleep(TIMEOUT)
-
-    async def work(client, held):
-        holds.append(held._hold())
-        lock = client.lock(name + "/inner", cancel_on_loss=inner != "uncancelled")
-        if inner == "acquired":
-            await lock.acquire()
-            try:
-                await lose(lock)
-            finally:
-                await lock.release()
-        with contextlib.suppress(*[conch.Lost] * (inner == "caught")):
-            async with lock:
-                await lose(lock)
-
-    async def main():
-        async with conch.AsyncClient() as client:
-            with contextlib.suppress(conch.Lost):
-                if outer == "lead":
-                    await client.lead(name, lambda leader: work(client, leader), retry=False, lock_delay=600)
-                async with client.lock(name, lock_delay=600, cancel_on_loss=outer != "uncancelled") as held:
-                    await work(client, held)
-
-    asyncio.run(main())
-    successor = (conch.elect if outer == "lead" else conch.lock)(name)
-    assert successor.acquire(blocking=False) != is_delayed
-    if is_delayed:
-        assert holds[0].confirm_at == holds[1]._ended_at + 600
-        holds[0].confirm_at = _now()  # the lock delay is over
-        assert successor.acquire(timeout=TIMEOUT)
-    successor.release()
-
-
-def test_the_default_lock_delay_counts_from_the_loss(name):
-    async def main():
-        with raises("CLAIM_BROKEN"):
-            async with conch.lock(name) as lock:
-                before = _now()
-                break_lock(lock)
-                await asyncio.sleep(TIMEOUT)
-        assert before + 5.5 <= lock._hold().confirm_at <= _now() + 5.5
-
-    asyncio.run(main())
-
-
-@pytest.mark.parametrize("expires", [False, True], ids=["wakes in time", "wakes late"])
-def test_a_grant_is_not_renewed_until_the_task_takes_it(name, expires):
+def test_an_untaken_grant_is_renewed(name):
     async def main():
         client, holder = conch.AsyncClient(), conch.lock(name)
         holder.acquire()
@@ -309,39 +213,79 @@ def test_a_grant_is_not_renewed_until_the_task_takes_it(name, expires):
         hold, dispatcher = waiter._hold(), client._engines.current.dispatcher
         until(lambda: hold.token)
         renewed = hold.renewed
-        in_engine(client, lambda: dispatcher.renewals.renew_all(dispatcher.router.current, _now()))
-        assert hold.has_missed_renewal and hold.renewed == renewed
-        hold.deadline = _now() + (0 if expires else TIMEOUT)
-        if expires:
-            until(lambda: free(name))
-        assert await waiting and waiter.remaining() > TIMEOUT and (waiter.token > hold.token) == expires
+        in_engine(client, lambda: dispatcher.renewals.renew_all(dispatcher.router.current, _now() + 0.01))
+        until(lambda: hold.renewed > renewed)
+        hold.deadline = _now() + TIMEOUT  # less than half the TTL, as after an outage
+        assert await waiting and waiter.remaining() > TIMEOUT and waiter.token == hold.token
         await client.close()
 
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("wait", [0, 0.001, None])
-def test_a_task_whose_event_loop_blocks_in_every_turn_gets_a_free_lock(name, wait, monkeypatch):
-    tokens, request = [], conch._hold._Hold.request
+@pytest.mark.parametrize(("call", "wait"), [("lock", None), ("lock", 0), ("lock", 0.001), ("lead", None), ("once", None)])
+def test_an_untaken_grant_is_given_back_and_the_next_grant_has_twice_the_time(name, call, wait, monkeypatch):
+    timeouts, predecessors, request = [], [], conch._hold._Hold.request
+    with (conch.elect if call == "lead" else conch.lock)(name) as first:
+        first.set_value("row 700")
+
+    async def work(lock, *_):
+        predecessors.append((lock.predecessor.token, lock.predecessor.value))
 
     async def main():
         client = conch.AsyncClient()
 
         def request_and_block_the_loop(hold, limits):
-            assert len(tokens) < 2, "the second grant has expired too"
+            timeouts.append(limits.take_timeout)
             request(hold, limits)
-            tokens.append(until(lambda: hold.token))
-            dispatcher = hold.engine.dispatcher
-            in_engine(client, lambda: dispatcher.renewals.renew_all(dispatcher.router.current, _now()))
-            if hold.has_missed_renewal:
-                hold.deadline = _now()
-                until(lambda: hold.closed.is_set)
+            if len(timeouts) < 3:
+                until(lambda: hold.token)
+                hold.take_deadline = _now()
+                in_engine(client, lambda: None)
+                assert hold.withdrawn.wait(TIMEOUT) and free(name)
 
         monkeypatch.setattr(conch._hold._Hold, "request", request_and_block_the_loop)
-        async with client, client.lock(name, wait=wait) as lock:
-            assert tokens[1:] == [lock.token]
+        async with client:
+            if call == "lock":
+                async with client.lock(name, wait=wait) as lock:
+                    await work(lock)
+            else:
+                await (client.lead(name, work) if call == "lead" else client.once(name, work, every=YEAR))
 
     asyncio.run(main())
+    assert (timeouts, predecessors) == ([15, 30, 60], [(first.token, "row 700")])
+
+
+def test_a_task_that_wakes_after_its_timeout_does_not_queue_again(name):
+    async def main():
+        async with conch.AsyncClient() as client:
+            waiter = client.lock(name, wait=0.001)
+            waiting = asyncio.ensure_future(waiter.acquire())
+            await asyncio.sleep(0)  # from here on, the event loop is blocked
+            until(lambda: waiter.token)
+            waiter._hold().take_deadline = _now()
+            in_engine(client, lambda: None)
+            with conch.lock(name):
+                assert await waiting is False
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("taken_first", [True, False])
+def test_a_grant_is_either_taken_or_given_back(name, taken_first, monkeypatch):
+    tokens, decide = [], conch._hold._Hold.decide_delivery
+
+    def decide_at_the_deadline(hold, deliver):
+        if deliver and not tokens:
+            tokens.append(hold.token)
+            if taken_first:
+                decide(hold, True)
+            hold.take_deadline = _now()
+            in_engine(client, lambda: None)
+        return decide(hold, deliver)
+
+    monkeypatch.setattr(conch._hold._Hold, "decide_delivery", decide_at_the_deadline)
+    with conch.Client() as client, client.lock(name) as lock:
+        assert (lock.token == tokens[0]) == taken_first and not free(name)
 
 
 def test_a_holder_with_a_blocked_event_loop_keeps_its_lock_and_warns_once(client, name, caplog, monkeypatch):

@@ -15,6 +15,8 @@ A background thread renews each lock, and notices when an operator breaks it. If
 the lock as lost before the cluster can grant it to another client.
 """
 
+import atexit
+
 # typing.get_type_hints looks up the annotations of the public dataclasses in this module.
 from datetime import datetime  # noqa: F401
 from typing import Mapping, Optional  # noqa: F401
@@ -24,6 +26,7 @@ from ._client import AsyncClient, Client
 from ._default import elect, get, lead, lock, once, resize
 from ._errors import ConchError, Lost, NotGranted
 from ._events import _T  # noqa: F401
+from ._exit import _finish_at_exit
 from ._job_result import JobResult, JobRun
 from ._messages import Candidate, Predecessor
 
@@ -36,3 +39,5 @@ __version__ = "1.9.0"
 for _name in __all__:  # pickles, tracebacks and help then have the same names for the package and for the single file
     globals()[_name].__module__ = __name__
 del _name
+
+atexit.register(_finish_at_exit)

@@ -45,8 +45,8 @@ class _Outcome(_Event):
 class _Call(_Task):
     """A request without a session, which is safe to repeat."""
 
-    def __init__(self, dispatcher: _Dispatcher, operation: str, fields: _Message) -> None:
-        super().__init__(dispatcher)
+    def __init__(self, dispatcher: _Dispatcher, operation: str, fields: _Message, timeout: float = math.inf) -> None:
+        super().__init__(dispatcher, timeout)
         self._operation, self._fields = operation, fields
         self.outcome = _Outcome()
 

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any, Coroutine, List, Optional, Type, TypeVar, Union
 
 from ._callers import _Caller, _caller
+from ._cancellation import _CancellationCheck
 from ._clock import _now
 from ._errors import ConchError, Lost, NotGranted, _invalid
 from ._events import _complete, _wait_for
@@ -16,7 +17,7 @@ from ._guard import _follow_lifetime
 from ._hold import _Hold
 from ._holds import _enclosing
 from ._lock import _finish_release, _Lock
-from ._loss import _loss_cancels, _LossHandler
+from ._loss import _delay_if_cancelled, _LossHandler
 from ._messages import Candidate, Predecessor, _lossy_value, _utf8
 from ._options import _Duration, _timeout_seconds
 from ._scope import _enter_scope, _exits_scope, _Scope
@@ -126,6 +127,7 @@ class _Claim:
     async def _enter(self: _C, scope: _Scope, wait: Optional[float], blocking: bool) -> _C:
         try:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
+            hold.cancellation = _CancellationCheck()
             self._pinned, yielded = None, object.__new__(type(self))
             _Claim.__init__(yielded, self._lock, hold)
             if not scope.guard.awaits_exit():
@@ -153,8 +155,10 @@ class _Claim:
             raise RuntimeError(f"{self.name}: __exit__ was called without __enter__")
         holds.entered_directly.pop(hold, None)
         hold.note_outcome(error)
-        if error is not None and ((check and _loss_cancels(hold)) or hold.is_stranded()):
-            hold.delay_confirmation()
+        if error is not None and hold.is_stranded():
+            hold.delay_confirmation(hold.last_loss_at() if hold.is_lost() else _now())
+        elif error is not None and check:
+            _delay_if_cancelled(hold, hold.cancellation is not None and hold.cancellation.was_cancelled(error))
         lost = self._lock.begin_release(hold, caller)
         cancelled = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.take_back_cancellation()
         report = (check and error is None) or (cancelled and isinstance(error, asyncio.CancelledError))
@@ -263,7 +267,7 @@ class Claim(_Claim):
     def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> bool:
         """Acquire the lock, like threading.Lock.acquire. Return False if it was not granted in time.
 
-        Without a timeout, the option wait of the lock applies.
+        Without a timeout, the option wait of the lock applies. A timeout during an outage raises ConchError.
         """
         scope = _Scope()
         try:
@@ -356,7 +360,7 @@ class AsyncClaim(_Claim):
 class _Section:
     """A with statement for the coroutines that threads and tasks share: async with, which blocks if blocking is set.
 
-    Its body must check for a loss itself, and call delay_confirmation.
+    Its body must check for a loss itself, and call _delay_if_cancelled.
     """
 
     def __init__(self, claim: _Claim, wait: Optional[float], blocking: bool) -> None:

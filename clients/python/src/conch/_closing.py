@@ -22,7 +22,7 @@ class _Closing(_Task):
     """Its caller waits while the session is safe and any node responds. After that, the task goes on in the background.
 
     It goes on for as long as the client is open, because no session expires during an outage. A confirmation that must wait for the
-    lock delay begins in the background, and also outlasts the client.
+    lock delay begins in the background, and Client.close waits for it.
     """
 
     def __init__(self, hold: _HoldState, session: _Session, steps: Sequence[_Request], reason: str, ends_claim: bool) -> None:
@@ -156,6 +156,7 @@ class _Closing(_Task):
     def _finish(self) -> None:
         self.dispatcher.finish(self)
         self.dispatcher.withdrawals.pop(self, None)
+        self._hold.engine.delayed.pop(self._hold, None)
         self._release_callers()
         self._hold.withdrawn.set()
 

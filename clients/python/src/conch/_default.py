@@ -52,7 +52,8 @@ def lock(
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
-    wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait.
+    wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait,
+                but a wait that times out during an outage raises ConchError with a code such as UNAVAILABLE.
     ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
@@ -161,7 +162,8 @@ def once(
     zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
               It is a tzinfo, or a name such as "Europe/Rome".
     grace:    the job is reported as late if no run has started this long after its due time.
-              It also limits how long the call waits for an unavailable cluster, by default to at most 10 minutes.
+              It also limits how long the call waits for an unavailable cluster, before the run and to record its result,
+              by default to at most 10 minutes.
     retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
     attempts: like retry, but with at most this many runs in a period, on all machines together.
 

@@ -43,7 +43,7 @@ class _Task:
 
     def __init__(self, dispatcher: _Dispatcher, timeout: float = math.inf) -> None:
         self.dispatcher = dispatcher
-        self.began, self.timeout = _now(), min(timeout, _CALL_TIMEOUT)
+        self.began, self.timeout = _now(), min(max(timeout, _SILENCE_TIMEOUT), _CALL_TIMEOUT)
         self.is_busy = False  # it has a request in flight, or pauses before a retry
         self.last_error: Optional[ConchError] = None  # the transient error of its last request
 

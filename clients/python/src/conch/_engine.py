@@ -12,7 +12,6 @@ and takes no mutex. It starts with the first call, and ends when the client has 
 from __future__ import annotations
 
 import _socket
-import atexit
 import contextlib
 import functools
 import math
@@ -34,7 +33,7 @@ from ._events import _Event, _mark_engine_thread, _ThreadSleeper
 from ._green import _unpatched
 from ._link import _Link
 from ._retry_log import _RetryLog
-from ._workers import _EXIT_TIMEOUT, _start_native_thread, _workers
+from ._workers import _start_native_thread, _workers
 
 # Times are seconds.
 _MAX_TICK = 1.0  # the machine may have been suspended, or a caller may have been interrupted before it woke the engine
@@ -51,13 +50,16 @@ class _Inspected(Protocol):
 
     name: str
     token: int
-    closed: _Event
-
-    def withdraw_at_exit(self) -> bool: ...
-
-    def give_back(self) -> None: ...
 
     def inspect(self, now: float) -> float: ...
+
+
+class _Delayed(Protocol):
+    """A hold whose work was cancelled, from its release until the cluster has heard of that."""
+
+    token: int
+    confirm_at: float
+    withdrawn: _Event
 
 
 class _Wakeup:
@@ -90,6 +92,7 @@ class _Engine:
         self.closed = closed  # the client is closed
         self.dispatcher = _Dispatcher(settings, self.post)
         self.holds: Dict[_Inspected, None] = {}  # callers add to it
+        self.delayed: Dict[_Delayed, None] = {}  # the closed holds whose handover waits for the lock delay, until it is done
         self._inbox: deque[Tuple[Callable[..., object], Tuple[Any, ...]]] = deque()
         self._running = _unpatched("_thread", "allocate_lock")()  # held by the engine's thread
         self._select = _unpatched("select", "select" if sys.platform == "win32" else "poll")  # epoll would be shared with a forked child
@@ -108,10 +111,12 @@ class _Engine:
         if self.closed.is_set:
             raise _client_closed()
 
-    async def call(self, operation: str, fields: _Message, blocking: bool, kind: Type[_Call] = _Call) -> _Message:
+    async def call(
+        self, operation: str, fields: _Message, blocking: bool, kind: Type[_Call] = _Call, timeout: float = math.inf
+    ) -> _Message:
         """Return the response to a request without a session."""
         self.check_open()
-        call = kind(self.dispatcher, operation, fields)
+        call = kind(self.dispatcher, operation, fields, timeout)
         self.post(self._start_call, call, until=call.outcome if blocking else None)
         return await call.outcome.result(blocking)
 
@@ -292,6 +297,12 @@ class _Engine:
                 for hold in list(self.holds)[:1]:
                     self._expiry.warn(link, now, hold.name)
 
+    def end_delays(self) -> None:
+        """Hand the locks of cancelled work over now."""
+        now = self.dispatcher.inspect_at = _now()
+        for hold in self.delayed:
+            hold.confirm_at = min(hold.confirm_at, now)
+
     def _start_call(self, call: _Call) -> None:
         self.dispatcher.start(call)
         if self.closed.is_set:
@@ -346,25 +357,12 @@ def _own_engines() -> List[_Engine]:
 def _process_has_token(token: int) -> bool:
     """Report whether this process holds a fencing token, or runs under it as a forked child or as the child of a conch command."""
     held = [hold.token for engine in _own_engines() for hold in list(engine.holds)]
+    held += [hold.token for engine in _own_engines() for hold in list(engine.delayed)]
     under = os.environ.get("CONCH_UNDER", "").split()[2:]  # the tokens follow a process ID and a checksum
     return token in held or token in _inherited_tokens or str(token) in [os.environ.get("CONCH_TOKEN"), *under]
 
 
-def _finish_at_exit() -> None:
-    """Withdraw the waiting requests, and finish the releases that have begun. Held locks expire, because a child may still work."""
-    end, engines = _now() + _EXIT_TIMEOUT, _own_engines()
-    ending = [hold for engine in engines for hold in list(engine.holds) if hold.withdraw_at_exit()]
-    for hold in ending:
-        hold.give_back()
-    for hold in ending:
-        hold.closed.wait(end - _now())
-    for engine in engines:
-        for done in list(engine.dispatcher.background_closes.values()):
-            done.wait(end - _now())
-
-
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
 _inherited_tokens: Set[int] = set()  # that the ancestors of this process held when they forked
-atexit.register(_finish_at_exit)
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)

@@ -22,7 +22,7 @@ class ConchError(Exception):
 
 
 class NotGranted(ConchError):
-    """The lock was not acquired within the wait time, because another client or thread holds it."""
+    """The lock was not acquired within the wait time, because another client or thread holds it. An outage is a ConchError."""
 
 
 class Lost(ConchError):
@@ -34,10 +34,6 @@ class Lost(ConchError):
 
 def _invalid(name: str, problem: str) -> ConchError:
     return ConchError("INVALID_ARGUMENT", f"{name}: {problem}")
-
-
-def _wait_timed_out(name: str) -> NotGranted:
-    return NotGranted("WAIT_TIMED_OUT", f"{name}: it was not granted in time, and the cluster has not responded")
 
 
 def _client_closed() -> ConchError:

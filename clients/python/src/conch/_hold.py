@@ -11,6 +11,8 @@ import weakref
 from typing import Callable, List, Optional
 
 from ._callers import _Caller, _is_stranded
+from ._cancellation import _CancellationCheck
+from ._clock import _now
 from ._closing import _Closing
 from ._codec import _Message
 from ._dispatcher import _Request
@@ -47,10 +49,12 @@ class _Hold(_HoldState):
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self.given_back = False
+        self.is_overdue = False  # its caller had not taken the grant by take_deadline
         self.was_withdrawn_at_exit = False
         self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
         self.was_queued = False  # it has waited for one of them
         self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
+        self.cancellation: Optional[_CancellationCheck] = None  # of its with statement, once that has begun
         self.on_closed: Optional[Callable[[_Hold], None]] = None
 
         # How it is given back. Closing the session is enough, unless the end must count as a release.
@@ -94,19 +98,26 @@ class _Hold(_HoldState):
         return self._was_lost or not self.given_back
 
     def lost_holds(self) -> List[_Hold]:
-        """Return which of this hold and its outer holds are lost. The program's own shutdown is no loss."""
-        return [hold for hold in [self, *self.outer] if hold.is_lost() and hold._reasons["first"][0] != "CLOSED"]
+        """Return which of this hold and its outer holds are lost."""
+        return [hold for hold in [self, *self.outer] if hold.is_lost()]
+
+    def last_loss_at(self) -> float:
+        """Return when this hold, an outer hold, or an inner hold that cancels its work was last lost; minus infinity if never."""
+        return max([self.inner_lost_at, *[hold._ended_at for hold in self.lost_holds()]])
 
     def note_cancellation(self) -> None:
         """Tell the outer holds when the loss of this hold, or of an inner hold, has cancelled work that they protect too."""
-        lost_at = max(self.inner_lost_at, self._ended_at if self in self.lost_holds() else -math.inf)
+        lost_at = max(self.inner_lost_at, self._ended_at if self.is_lost() else -math.inf)
         for hold in self.outer:
             hold.inner_lost_at = max(hold.inner_lost_at, lost_at)
 
-    def delay_confirmation(self) -> None:
-        """Note that the work has ended with an exception. After a loss, its threads and child processes get the lock delay to stop."""
-        self.note_cancellation()  # the work may have found the loss before the cancellation arrived
-        self.confirm_at = max([self.inner_lost_at, *[hold._ended_at for hold in self.lost_holds()]]) + self.options.lock_delay
+    def delay_confirmation(self, cancelled_at: float) -> None:
+        """Give the threads and child processes of cancelled work the lock delay to stop.
+
+        The hold needs no renewal meanwhile, because the cluster keeps its place for the lock delay after its deadline.
+        """
+        if not self.given_back:
+            self.confirm_at = cancelled_at + self.options.lock_delay
 
     def withdraw_at_exit(self) -> bool:
         """Keep a caller that waits from getting the hold. Report whether the hold must be given back before the process exits."""
@@ -152,9 +163,8 @@ class _Hold(_HoldState):
         self._has_temporary_keys = self._has_temporary_keys or temporary
         await self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}}, blocking)
 
-    async def put_if_unchanged(self, key: str, value: bytes, revision: int, blocking: bool) -> bool:
-        """Set a key if it was last changed at a revision, or is missing for revision 0. Report whether it was set."""
-        txn = {"compares": [{"target": "MOD", "key": key, "number": revision}], "success": [{"put": {"key": key, "value": value}}]}
+    async def apply_txn(self, key: str, txn: _Message, blocking: bool) -> bool:
+        """Run a transaction on a key, but only while the lock is held. Report whether its comparisons have succeeded."""
         done = await self._write_key(key, {"txn": txn}, blocking)
         return bool(done["results"][0]["txn"].get("succeeded"))
 
@@ -207,8 +217,9 @@ class _Hold(_HoldState):
             if self.is_live():
                 self.end("NOT_HOLDER", "the event loop of its task was closed")
             abandoned = not self.delivered or now > self.kept_until()  # a thread that the task has started may still work
-        elif self.has_missed_renewal and not self.is_live() and not self.decide_delivery(False):
-            abandoned = True  # no work has begun, so the next holder need not wait for the lock delay
+        elif self.token and not self.delivered and (now >= self.take_deadline or not self.is_live()):
+            self.is_overdue = self.is_overdue or self.is_live()  # before the decision, because the caller reads it right after
+            abandoned = not self.decide_delivery(False) or abandoned
         if abandoned or self.given_back:
             if not self._is_closing:
                 self.give_back()
@@ -281,6 +292,8 @@ class _Hold(_HoldState):
             self.mark_closed()
             self.withdrawn.set()
         elif self.delivered:
+            if self.confirm_at > _now():
+                self.engine.delayed[self] = None
             self._release(session).start()
         else:  # if the claim was granted meanwhile, the cancellation gives the next holder its predecessor's value
             steps = [("cancelClaim", {"claimSequence": session.claim_sequence})] if session.claim_sequence else []

@@ -32,14 +32,15 @@ class _HoldState:
         self.names: List[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
-        self.has_missed_renewal = False  # because its caller had not taken the grant
-        self.next_renewal: Optional[_Event] = None  # for which that caller waits
+        self.take_deadline = math.inf  # when the grant is given back, unless its caller has taken it
+        self.next_renewal: Optional[_Event] = None  # for which the caller waits before it takes the grant
 
         # How it ends.
         self._ended_at = math.inf
         self.confirm_at = -math.inf  # before this, the cluster must not hear that the work has stopped
         self.ended = _Event()
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
+        self.was_ended_by_operator = False  # the cluster has reported that of its session
         self._transferring = False  # a transfer is in flight, or has succeeded
         self.closed = _Event()  # its caller need not wait any longer for the release or the withdrawal
         self.withdrawn = _Event()  # the client has stopped trying to end the claim, which may be long after closed
@@ -53,7 +54,7 @@ class _HoldState:
         return self._delivery.get("first", False)
 
     def decide_delivery(self, deliver: bool) -> bool:
-        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
+        """Report whether the caller gets the hold. The caller may race with the engine or Client.close, and the first decides."""
         return self._delivery.setdefault("first", deliver)
 
     def is_live(self) -> bool:
@@ -69,9 +70,7 @@ class _HoldState:
     def expire(self) -> None:
         """End the claim because no keep-alive was acknowledged in time."""
         stall, rejection = self.engine.stalled_for(self.renewed), self.engine.dispatcher.router.rejection
-        if self.has_missed_renewal and not self.delivered:
-            why = "it was granted, but expired while the event loop was blocked"
-        elif stall > self.ttl / 3:
+        if stall > self.ttl / 3:
             why = f"this process could not renew it, because it was stalled for {stall:.1f} s, as by long calls into C or a debugger"
         elif rejection and rejection.code == "UNAUTHENTICATED":
             why = f"the cluster rejects the credential: {rejection.message}"

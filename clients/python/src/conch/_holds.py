@@ -62,6 +62,9 @@ class _Holds:
     def _held(self) -> List[_Hold]:
         return [hold for hold in list(self.open) if hold.delivered and not hold.given_back]
 
+    def is_held(self) -> bool:
+        return any([hold.is_live() for hold in self._held()])
+
     @staticmethod
     def _own(holds: List[_Hold], caller: _Caller) -> Optional[_Hold]:
         """Return the caller's newest hold, or else that of the innermost with statement whose context the caller has inherited."""

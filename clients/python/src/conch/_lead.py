@@ -12,11 +12,12 @@ import weakref
 from typing import Any, Callable, List, Optional, Tuple
 
 from ._callers import _caller
+from ._cancellation import _CancellationCheck
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
 from ._errors import ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
-from ._loss import _loss_cancels, _LossHandler
+from ._loss import _delay_if_cancelled, _LossHandler
 from ._messages import _is_transient
 from ._options import _accepts
 from ._retry_log import _describe_error, _RetryLog
@@ -67,8 +68,6 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                         retry = False
                         raise TypeError(f"{name}: the function returned an awaitable: use AsyncClient.lead")
                 except BaseException as e:
-                    if section.hold and _loss_cancels(section.hold):
-                        section.hold.delay_confirmation()
                     shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
                     if shutdown is None or shutdown is e:
                         raise
@@ -117,11 +116,15 @@ async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
 
     async def run() -> Tuple[Any, Optional[BaseException]]:
         hold.waiter = weakref.ref(_caller())  # so that a campaign in the same election is still recognized as a deadlock
+        cancellation = _CancellationCheck()
         try:
             result = function(leader)
             return (await result if inspect.isawaitable(result) else result), None
-        except (Exception, SystemExit, KeyboardInterrupt) as e:  # from a task, the last two would stop the loop before the resignation
-            return None, e
+        except BaseException as e:
+            _delay_if_cancelled(hold, cancellation.was_cancelled(e))
+            if not isinstance(e, (Exception, SystemExit, KeyboardInterrupt)):
+                raise
+            return None, e  # from a task, the last two would stop the loop before the resignation
 
     task = asyncio.ensure_future(run())
     if isinstance(hold.on_loss, _LossHandler):

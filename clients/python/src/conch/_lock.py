@@ -12,8 +12,9 @@ from typing import Awaitable, Callable, Dict, List, Optional, Sequence
 
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
+from ._dispatcher import _SILENCE_TIMEOUT
 from ._engine import _Engines, _process_has_token
-from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _wait_timed_out
+from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
 from ._events import _Ticket, _wait_for, _wait_for_cleanup
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _enclosing_holds, _Holds, _protecting_holds
@@ -21,7 +22,7 @@ from ._loss import _LossHandler
 from ._messages import _is_transient, _utf8
 from ._options import _Options
 from ._scope import _Scope
-from ._session import _Wait
+from ._session import _OUTAGE_GRACE, _SESSION_ENDED, _Wait
 from ._waiting import _Waiting
 from ._workers import _EXIT_TIMEOUT, _log_later
 
@@ -30,6 +31,7 @@ _MAX_UNDER = 64  # tokens in one request, as the cluster allows
 _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 _INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
 _REQUEUE_PAUSE = 0.5  # seconds at most
+_TAKE_TIMEOUT = 15.0  # seconds in which a caller must take its first grant; the time doubles with each grant that is given back
 _EXIT_PAUSE = 2 * _EXIT_TIMEOUT  # for which a daemon thread keeps waiting at exit, so that it ends with the process and prints no error
 
 _WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
@@ -47,7 +49,7 @@ class _Lock:
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
     async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
-        """Return a hold that is granted. A waiter whose session expires queues again, with the rest of its timeout."""
+        """Return a hold that is granted. A waiter that loses its session or misses its grant queues again for the rest of its timeout."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
             self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
@@ -58,7 +60,7 @@ class _Lock:
         outer = _enclosing_holds()
         waiting = _Waiting(began, wait, named + _protecting_holds(outer, caller) if outer else named[:], blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
-        is_repeated = has_missed_grant = False
+        is_repeated, take_timeout = False, _TAKE_TIMEOUT
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
@@ -67,7 +69,7 @@ class _Lock:
                 await self._wait_for_turn(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 under = [h.token for h in named if h.is_live()]
-                hold.request(_Wait(began, wait, under, [h.token for h in enclosing], has_missed_grant))
+                hold.request(_Wait(began, wait, under, [h.token for h in enclosing], take_timeout))
                 await self._wait_for_grant(hold, waiting)
                 self._deliver(hold, caller)
                 return hold
@@ -77,24 +79,26 @@ class _Lock:
                 if hold.was_withdrawn_at_exit and isinstance(e, ConchError):
                     await _wait_for((), _EXIT_PAUSE, blocking)
                     raise ConchError("CLOSED", "the process is exiting") from None
-                # A grant that expired before the caller woke up says nothing about other holders, so it is worth one late attempt.
-                is_in_time = waiting.has_time_left() or hold.has_missed_renewal or (bool(hold.token) and not is_repeated)
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
-                is_outage = has_waited and not waiting.has_lost_outer() and _is_outage(e, hold)
-                hold.requeues = is_outage and is_in_time
+                may_requeue = not waiting.has_lost_outer() and _may_requeue(e, hold, has_waited)
+                # A grant that the caller has missed says nothing about other holders, so it is worth a late attempt.
+                is_in_time = waiting.has_time_left() or hold.is_overdue or (bool(hold.token) and not is_repeated)
+                hold.requeues = may_requeue and is_in_time
                 hold.give_back()
                 if not hold.requeues:
-                    has_timed_out = is_outage and wait and (is_repeated or isinstance(e, Lost))
-                    error = _wait_timed_out(hold.name) if has_timed_out else _error_for_waiter(e, hold, waiting)
+                    error = _outage_error(hold) if may_requeue and isinstance(e, Lost) else _error_for_waiter(e, hold, waiting)
                     await _await_withdrawal(hold, error, blocking)
                     if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
                         raise _client_closed() from None
                     if error is e:
                         raise
                     raise error from None
-                _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
+                cause = "the program was blocked, so its grant was given back" if hold.is_overdue else str(e)
+                _log_later(logging.INFO, "%s; requesting %r again", cause, hold.name)
             await _withdraw_for_certain(hold, waiting)
-            is_repeated, has_missed_grant = True, hold.has_missed_renewal
+            is_repeated = True
+            if hold.is_overdue:
+                take_timeout *= 2
 
     def _deliver(self, hold: _Hold, caller: _Caller) -> None:
         self._check_conflict(hold)
@@ -172,6 +176,9 @@ class _Lock:
         self.holds.open[hold] = None
         _enclose(hold)
         if self.holds.turn and not await _pass_gate(hold, _Ticket(self.holds.turn), waiting):
+            failing_since = hold.engine.dispatcher.router.failing_since
+            if failing_since is not None and _now() - failing_since >= _OUTAGE_GRACE and not self.holds.is_held():
+                raise _outage_error(hold)  # the caller in front only waits for the cluster
             raise NotGranted("WAIT_TIMED_OUT" if waiting.seconds else "HELD", f"{hold.name}: another thread of this program holds it")
         self.holds.last = hold
 
@@ -181,8 +188,9 @@ class _Lock:
                 await self.wait_check()
         if hold.failure:
             raise hold.failure
-        if hold.has_missed_renewal and hold.deadline - _now() < hold.ttl / 2:  # too little of the session is left to begin work
-            await waiting.wait_for((hold.renew(), hold.ended), None)
+        if hold.is_live() and hold.deadline - _now() < hold.ttl / 2:  # an outage has left too little of the session to begin work
+            if not await waiting.wait_for((hold.renew(), hold.ended), waiting.time_left(at_least=_SILENCE_TIMEOUT)):
+                raise _outage_error(hold)
         hold.check()
 
     def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
@@ -220,11 +228,19 @@ async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> 
         raise lost
 
 
-def _is_outage(error: BaseException, hold: _Hold) -> bool:
-    """Report whether a wait has failed for want of a cluster. It ends a session before the deadline only if an operator says so."""
-    if not isinstance(error, ConchError):
+def _may_requeue(error: BaseException, hold: _Hold, has_waited: bool) -> bool:
+    """Report whether a wait has ended without an answer: by a missed grant, a session that the cluster does not know, or an outage."""
+    if not isinstance(error, ConchError) or hold.was_ended_by_operator:
         return False
-    return _is_transient(error) or (_now() >= hold.deadline and error.code.startswith("SESSION_"))
+    return hold.is_overdue or error.code in _SESSION_ENDED or (has_waited and _is_transient(error))
+
+
+def _outage_error(hold: _Hold) -> ConchError:
+    """Return the error for a wait that has timed out without the cluster's answer."""
+    router = hold.engine.dispatcher.router
+    if router.failing_since is not None:
+        return router.describe_failure()
+    return ConchError("UNAVAILABLE", f"{hold.name}: the wait has timed out before the cluster could answer")
 
 
 def _error_for_waiter(error: BaseException, hold: _Hold, waiting: _Waiting) -> BaseException:
@@ -255,8 +271,9 @@ async def _withdraw_for_certain(hold: _Hold, waiting: _Waiting) -> None:
     try:
         await waiting.wait_for((hold.closed,), None)
         if not await waiting.wait_for((hold.withdrawn, hold.engine.closed), waiting.time_left(at_least=_REQUEUE_PAUSE)):
-            raise _wait_timed_out(hold.name)
-        await waiting.wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE))
+            raise _outage_error(hold)
+        if not hold.is_overdue:
+            await waiting.wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE))
     finally:
         if hold.process == os.getpid():
             hold.warn_if_left_behind()

@@ -11,6 +11,7 @@ import os
 from typing import Any, Callable, Optional, Set
 
 from ._callers import _Caller, _current_caller
+from ._clock import _now
 from ._errors import Lost, _invalid, _log
 from ._events import _call_in_loop
 from ._hold import _Hold
@@ -86,11 +87,20 @@ class _LossHandler:
         return task is not None and not task.uncancel()
 
 
-def _loss_cancels(hold: _Hold) -> bool:
-    """Report whether a loss cancels the work of a hold. Threads and child processes of that work then outlive it.
+def _is_cancelled_by_loss(hold: _Hold) -> bool:
+    """Report whether the hold is lost, and its loss cancels its work."""
+    return hold.is_lost() and isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels
 
-    The loss of an outer or inner hold cancels the same work, whatever the options of this hold are.
+
+def _delay_if_cancelled(hold: _Hold, was_cancelled: bool) -> None:
+    """Delay the handover of a hold whose work has ended with an exception, if a loss or anything else has cancelled that work.
+
+    The loss of an outer or inner hold cancels the same work, whatever the options of this hold are. A loss also counts if the work
+    has found it before the cancellation arrived. asyncio does not tell the time of other cancellations, so their delay begins now.
     """
-    if hold.inner_lost_at > -math.inf:
-        return True
-    return any([isinstance(each.on_loss, _LossHandler) and each.on_loss.cancels for each in [hold, *hold.lost_holds()]])
+    cancels = isinstance(hold.on_loss, _LossHandler) and hold.on_loss.cancels
+    if cancels or hold.inner_lost_at > -math.inf or any([_is_cancelled_by_loss(outer) for outer in hold.outer]):
+        hold.note_cancellation()
+        hold.delay_confirmation(hold.last_loss_at())
+    if was_cancelled and not _is_cancelled_by_loss(hold):
+        hold.delay_confirmation(_now())

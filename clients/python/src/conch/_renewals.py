@@ -23,8 +23,6 @@ class _Renewable(Protocol):
 
     def is_known_to(self, link: _Link) -> bool: ...
 
-    def skips_renewal(self) -> bool: ...
-
     def on_alive(self, sent: float) -> None: ...
 
     def on_claim_event(self, event: _Message) -> None: ...
@@ -95,7 +93,7 @@ class _Renewals:
         for ttl, group in self._groups.items():
             if now - group.round_began >= min_age * ttl:
                 group.begin_round(ttl, now)
-                self._send(link, [s for s in group.sessions if not s.skips_renewal()], now)
+                self._send(link, group.sessions, now)
 
     def tick(self, link: Optional[_Link], now: float) -> float:
         """Send the keep-alives that are due, and return when the next ones are. A new link starts with a round of its own."""
@@ -111,7 +109,7 @@ class _Renewals:
                     group.due = group.next_round
                 if link:  # a node loses the keep-alives that it has forwarded to a leader which then fails
                     unacknowledged = [s for s in group.sessions if s.acknowledged < group.round_began - 0.001]
-                    self._send(link, [s for s in unacknowledged if not s.skips_renewal()], now)
+                    self._send(link, unacknowledged, now)
             due = min(due, group.due)
         return due
 

@@ -12,7 +12,7 @@ from ._call import _Outcome
 from ._clock import _now, _wall_clock
 from ._codec import _Message
 from ._dispatcher import _SILENCE_TIMEOUT, _Request, _Task
-from ._errors import ConchError, NotGranted, _wait_timed_out
+from ._errors import ConchError, NotGranted
 from ._hold_state import _HoldState
 from ._link import _Link
 from ._messages import _describe_rejection, _error_of, _is_transient
@@ -35,7 +35,7 @@ class _Wait(NamedTuple):
     seconds: Optional[float]  # None: forever
     under: List[int]  # the tokens of the locks that the caller holds, and has named
     enclosing: List[int]  # the same for the locks of its with statements
-    has_missed_grant: bool  # the previous request of this call was granted, and expired while the event loop was blocked
+    take_timeout: float  # seconds after which a grant is given back if the caller has not taken it
 
 
 class _Write(_Outcome):
@@ -52,8 +52,7 @@ class _Session(_Task):
     """Each hold has a session of its own. When the hold ends, this task stops, and a _Closing continues with its attributes."""
 
     def __init__(self, hold: _HoldState, wait: _Wait) -> None:
-        timeout = math.inf if wait.seconds is None else max(_SILENCE_TIMEOUT, wait.seconds)
-        super().__init__(hold.engine.dispatcher, timeout)
+        super().__init__(hold.engine.dispatcher, math.inf if wait.seconds is None else wait.seconds)
         self._hold, self._wait, self.ttl = hold, wait, hold.ttl
         self._operation = "acquire" if hold.kind == "locks" else "campaign"
 
@@ -196,7 +195,10 @@ class _Session(_Task):
         if now < due:
             return due
         self.has_timed_out = is_failing or not self.id
-        self._fail(_wait_timed_out(self._hold.name) if self._was_queued else self.timeout_error())
+        if self._was_queued and self._is_attached and not is_failing:  # an earlier outage has delayed the cluster's own timeout
+            self._fail(NotGranted("WAIT_TIMED_OUT", f"{self._hold.name}: it was not granted in time"))
+        else:
+            self._fail(self.timeout_error())
         return math.inf
 
     def _timeout_at(self, is_failing: bool) -> float:
@@ -205,20 +207,10 @@ class _Session(_Task):
             return self.give_up_at()
         if self._wait.seconds is None:
             return math.inf
-        end = self._wait.began + self._wait.seconds
+        end = max(self._wait.began + self._wait.seconds, self.began)
         if not self._was_queued:
             return max(end, self.give_up_at())
         return end + (_OUTAGE_GRACE if is_failing else _SILENCE_TIMEOUT)  # the cluster's own response names the holder
-
-    def skips_renewal(self) -> bool:
-        """Report whether the grant still waits for its caller, who may hang. The session then expires, unless the caller wakes up."""
-        hold = self._hold
-        if not hold.token or hold.delivered:
-            return False
-        if self._wait.has_missed_grant and not self._was_queued:  # an event loop that blocks in every turn would miss every grant
-            return False
-        hold.has_missed_renewal = True
-        return True
 
     def _fail(self, error: ConchError) -> None:
         self.stop(error)
@@ -297,6 +289,7 @@ class _Session(_Task):
 
     def on_session_end(self, event: _Message) -> None:
         if event.get("reason") == "END_ENDED":  # by an operator
+            self._hold.was_ended_by_operator = True
             self._hold.end("SESSION_OVER", re.sub(r"^session \d+", "its session", event["message"]))
         elif self._hold.is_live():  # a missed deadline knows the cause of an expiry, such as a stall
             self._hold.end("SESSION_OVER", "the cluster has ended the session")
@@ -345,6 +338,7 @@ class _Session(_Task):
             return
         hold.names = grant["names"] if hold.options.fields.get("any") else [item["name"] for item in hold.options.items]
         hold.name, hold.grant = hold.names[0], grant
+        hold.take_deadline = _now() + self._wait.take_timeout
         hold.token = grant["token"]
         dispatcher.renewals.deadline = min(dispatcher.renewals.deadline, hold.deadline)
         dispatcher.inspect_at = min(dispatcher.inspect_at, hold.deadline, hold.max_hold_deadline)
