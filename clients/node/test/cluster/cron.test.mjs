@@ -98,15 +98,16 @@ test("a pause during a run is kept, and ends the retries", async (t) => {
   assert.deepEqual(await conch.once("node/cron-paused", { cron, retry: true }, never), { ran: false, paused: true });
 });
 
-test("an aborted job is recorded as failed, and frees its lock", async () => {
+test("an aborted job is recorded as failed, and frees its lock after the lock delay", async () => {
   const stop = new AbortController();
   const abort = () => {
     stop.abort();
     stop.signal.throwIfAborted();
   };
-  await assert.rejects(conch.once("node/cron-aborted", { cron, attempts: 3, signal: stop.signal }, abort), { name: "AbortError" });
+  const options = { cron, attempts: 3, lockDelayMs: 500, signal: stop.signal };
+  await assert.rejects(conch.once("node/cron-aborted", options, abort), { name: "AbortError" });
   assert.equal((await lastRun("node/cron-aborted")).exit, 1);
-  await conch.lock("node/cron-aborted", { waitMs: 0 }, () => {});
+  await conch.lock("node/cron-aborted", { waitMs: 10_000 }, () => {});
 });
 
 test("a result that cannot be recorded is a warning", async (t) => {
