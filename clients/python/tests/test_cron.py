@@ -98,7 +98,7 @@ def test_a_cancelled_cron_job_fails_without_a_retry(name):
         await asyncio.Event().wait()
 
     with pytest.raises(asyncio.CancelledError):
-        asyncio.run(conch.AsyncClient().once(name, job, cron=YEARLY, attempts=3))
+        asyncio.run(conch.AsyncClient().once(name, job, cron=YEARLY, attempts=3, lock_delay=0))
     assert first_run(name)["exit"] == 130 and free(name)
 
 
