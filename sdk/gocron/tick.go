@@ -258,7 +258,8 @@ func (b *activeRun) recordEnd(ctx context.Context, exit *int) {
 	var err error
 	for range maxWriteAttempts {
 		err = b.writeEnd(writeCtx, took, exit)
-		if !errors.Is(err, once.ErrChanged) && !errors.Is(err, sdk.ErrUnknownOutcome) { // The client retries after other errors of an outage.
+		// The client itself retries after the other errors of an outage.
+		if !errors.Is(err, once.ErrChanged) && !errors.Is(err, sdk.ErrUnknownOutcome) {
 			break
 		}
 	}

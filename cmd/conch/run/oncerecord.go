@@ -57,7 +57,8 @@ func (l *jobLock) writeResult(ctx context.Context, change func(*once.Record) boo
 			return err
 		}
 		if isFirst {
-			l.program.warnf("%s: finished; waiting for the cluster to record the result: %s", report.Escape(l.job.Name), describeTimeout(err))
+			l.program.warnf("%s: finished; waiting for the cluster to record the result: %s",
+				report.Escape(l.job.Name), describeTimeout(err))
 		}
 		select { // An attempt that has used up its time needs no pause.
 		case <-time.After(outageRetryDelay):
