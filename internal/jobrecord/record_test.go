@@ -97,3 +97,17 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 		}
 	}
 }
+
+func TestResultTimeoutIsGraceTimeWithinPeriod(t *testing.T) {
+	for _, tt := range []struct{ period, grace, want time.Duration }{
+		{24 * time.Hour, 0, 10 * time.Minute},
+		{time.Minute, 0, 30 * time.Second},
+		{24 * time.Hour, 12 * time.Hour, 12 * time.Hour},
+		{time.Hour, 2 * time.Hour, time.Hour},
+	} {
+		run := Run{Period: Period{End: time.Time{}.Add(tt.period)}, GraceMillis: tt.grace.Milliseconds()}
+		if got := ResultTimeout(run); got != tt.want {
+			t.Errorf("a period of %v with the grace time %v has the timeout %v, want %v", tt.period, tt.grace, got, tt.want)
+		}
+	}
+}
