@@ -65,7 +65,8 @@ def test_a_result_is_recorded_after_an_outage_before_the_lock_passes_on(relay, r
         relay.heal()
         assert call.exception(TIMEOUT) is error and (error or (call.result().value, call.result().record_error) == ("done", None))
     until(lambda: free(name))
-    assert runs(name) == [(1, 1 if error else 0)]
+    relayed.close()  # waits for the log
+    assert runs(name) == [(1, 1 if error else 0)] and "lost lock" not in caplog.text
     assert relay.operations.index("txn") < relay.operations.index("closeSession")
 
 

@@ -49,6 +49,7 @@ class _Hold(_HoldState):
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
         self.given_back = False
+        self.has_work_ended = False  # while the lock was held, so a later loss is not reported
         self.is_overdue = False  # its caller had not taken the grant by take_deadline
         self.was_withdrawn_at_exit = False
         self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
@@ -274,7 +275,7 @@ class _Hold(_HoldState):
         self.decided.set()
         if self._session:
             self._session.stop(error)
-        if self.is_lost() and self.delivered and not self._is_loss_reported:
+        if self.is_lost() and self.delivered and not self.has_work_ended and not self._is_loss_reported:
             self._is_loss_reported = True
             if error.code != "CLOSED":
                 _log_later(logging.WARNING, "lost %s %s", "lock" if self.kind == "locks" else "election", error)
