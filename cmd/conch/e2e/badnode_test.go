@@ -78,7 +78,8 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	runNewCallers(t, c, "late", withJava)
 }
 
-// These limits keep the start of the callers from using up their timeouts. A JVM needs a core for a second or two to start TLS.
+// These limits keep the start of the callers from using up the time that a call may take. A JVM needs a core for a second or two to
+// start TLS. The Java client does not count that time towards its timeout, but expectResponse does.
 const (
 	maxConcurrentCallers    = 12
 	maxConcurrentSecureJVMs = 2
