@@ -166,7 +166,8 @@ func (b *toolbox) conchCommand(call, name string) []string {
 
 func (b *toolbox) environment() []string {
 	return append(os.Environ(), "BINARY="+b.binary, "CHILD="+b.path("chaos/rules/testdata/child.sh"),
-		"PYTHONPATH="+b.path("clients/python"), "PYTHONPYCACHEPREFIX="+b.dir)
+		"PYTHONPATH="+b.path("clients/python"), "PYTHONPYCACHEPREFIX="+b.dir,
+		"PYTHONDONTWRITEBYTECODE=") // Otherwise every Python worker compiles the standard library.
 }
 
 func must(t *testing.T, err error) {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 // TestAllClientsFollowTheRules runs the cells side by side. They mostly wait, so they do not use t.Parallel, which would run only a few
 // at a time.
 func TestAllClientsFollowTheRules(t *testing.T) {
-	tier.Require(t, tier.Rules, "it waits for about five minutes")
+	tier.Require(t, tier.Rules, "it waits for about four minutes")
 	testenv.RequireIdle(t, "the clients have the default TTL and timeouts")
 	tools := newToolbox(t)
 	slots := make(chan struct{}, maxRunningCells)
