@@ -800,7 +800,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{87, 0}
+	return file_conch_proto_rawDescGZIP(), []int{89, 0}
 }
 
 type Compare_Result int32
@@ -852,7 +852,7 @@ func (x Compare_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Result.Descriptor instead.
 func (Compare_Result) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{87, 1}
+	return file_conch_proto_rawDescGZIP(), []int{89, 1}
 }
 
 type PlanRunResponse_Action int32
@@ -907,7 +907,7 @@ func (x PlanRunResponse_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlanRunResponse_Action.Descriptor instead.
 func (PlanRunResponse_Action) EnumDescriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{104, 0}
+	return file_conch_proto_rawDescGZIP(), []int{106, 0}
 }
 
 // Error describes a rejected or failed request.
@@ -1091,19 +1091,20 @@ func (x *Error) GetStopping() *StoppingHolder {
 // time if that is earlier. Release or Resign with `ended`, and ReleaseHandle, confirm the stop.
 // CloseSession and a forced intervention move the deadline to the present.
 type StoppingHolder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Identity      string                 `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"` // as in LockHolder
-	Permits       uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
-	Mode          Mode                   `protobuf:"varint,6,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
-	RemainingMs   uint64                 `protobuf:"varint,7,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`   // time until the place is freed without a confirmation
-	DeadlineMs    uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`      // the part of remaining_ms that a forced intervention would skip
-	LastHeardMs   uint64                 `protobuf:"varint,9,opt,name=last_heard_ms,json=lastHeardMs,proto3" json:"last_heard_ms,omitempty"` // time since the last keep-alive before the loss
-	Name          string                 `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`                                    // the lock or election; for a claim with several locks, the first
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token          uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Labels         map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Identity       string                 `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"` // as in LockHolder
+	Permits        uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
+	Mode           Mode                   `protobuf:"varint,6,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
+	RemainingMs    uint64                 `protobuf:"varint,7,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`            // time until the place is freed without a confirmation
+	DeadlineMs     uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`               // the part of remaining_ms that a forced intervention would skip
+	LastHeardMs    uint64                 `protobuf:"varint,9,opt,name=last_heard_ms,json=lastHeardMs,proto3" json:"last_heard_ms,omitempty"`          // time since the last keep-alive before the loss
+	Name           string                 `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`                                             // the lock or election; for a claim with several locks, the first
+	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StoppingHolder) Reset() {
@@ -1204,6 +1205,13 @@ func (x *StoppingHolder) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *StoppingHolder) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
 }
 
 // CircleStep is one lock in a deadlock cycle, with the session that blocks it. It is empty if the
@@ -1429,6 +1437,7 @@ type Request struct {
 	//	*Request_RenewHandle
 	//	*Request_ReleaseHandle
 	//	*Request_PlanRun
+	//	*Request_ReportDeath
 	Op            isRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1901,6 +1910,15 @@ func (x *Request) GetPlanRun() *PlanRunRequest {
 	return nil
 }
 
+func (x *Request) GetReportDeath() *ReportDeathRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Request_ReportDeath); ok {
+			return x.ReportDeath
+		}
+	}
+	return nil
+}
+
 type isRequest_Op interface {
 	isRequest_Op()
 }
@@ -2093,6 +2111,10 @@ type Request_PlanRun struct {
 	PlanRun *PlanRunRequest `protobuf:"bytes,160,opt,name=plan_run,json=planRun,proto3,oneof"`
 }
 
+type Request_ReportDeath struct {
+	ReportDeath *ReportDeathRequest `protobuf:"bytes,190,opt,name=report_death,json=reportDeath,proto3,oneof"`
+}
+
 func (*Request_Hello) isRequest_Op() {}
 
 func (*Request_OpenSession) isRequest_Op() {}
@@ -2187,6 +2209,8 @@ func (*Request_ReleaseHandle) isRequest_Op() {}
 
 func (*Request_PlanRun) isRequest_Op() {}
 
+func (*Request_ReportDeath) isRequest_Op() {}
+
 // Response is the response to the request with the same id. With id 0, it is an event that the
 // server pushes to this stream. A watch gets many responses, all with the id of the watch request.
 type Response struct {
@@ -2244,6 +2268,7 @@ type Response struct {
 	//	*Response_RenewHandle
 	//	*Response_ReleaseHandle
 	//	*Response_PlanRun
+	//	*Response_ReportDeath
 	Result        isResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2741,6 +2766,15 @@ func (x *Response) GetPlanRun() *PlanRunResponse {
 	return nil
 }
 
+func (x *Response) GetReportDeath() *ReportDeathResponse {
+	if x != nil {
+		if x, ok := x.Result.(*Response_ReportDeath); ok {
+			return x.ReportDeath
+		}
+	}
+	return nil
+}
+
 type isResponse_Result interface {
 	isResponse_Result()
 }
@@ -2941,6 +2975,10 @@ type Response_PlanRun struct {
 	PlanRun *PlanRunResponse `protobuf:"bytes,160,opt,name=plan_run,json=planRun,proto3,oneof"`
 }
 
+type Response_ReportDeath struct {
+	ReportDeath *ReportDeathResponse `protobuf:"bytes,190,opt,name=report_death,json=reportDeath,proto3,oneof"`
+}
+
 func (*Response_Hello) isResponse_Result() {}
 
 func (*Response_OpenSession) isResponse_Result() {}
@@ -3038,6 +3076,8 @@ func (*Response_RenewHandle) isResponse_Result() {}
 func (*Response_ReleaseHandle) isResponse_Result() {}
 
 func (*Response_PlanRun) isResponse_Result() {}
+
+func (*Response_ReportDeath) isResponse_Result() {}
 
 // Hello opens the stream.
 type Hello struct {
@@ -3894,6 +3934,113 @@ func (x *CloseSessionResponse) GetRevision() uint64 {
 	return 0
 }
 
+// ReportDeath is like CloseSession, for a supervisor that has seen all processes of the session exit. The
+// session ends as EXPIRED, so that the next holder knows of the crash. Below feature level 8, the
+// request fails with NOT_ENABLED, and the session expires by itself.
+type ReportDeathRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Nonce         []byte                 `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"` // as in OpenSessionRequest; with another nonce, the request fails with SESSION_NOT_FOUND
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportDeathRequest) Reset() {
+	*x = ReportDeathRequest{}
+	mi := &file_conch_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportDeathRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportDeathRequest) ProtoMessage() {}
+
+func (x *ReportDeathRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportDeathRequest.ProtoReflect.Descriptor instead.
+func (*ReportDeathRequest) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReportDeathRequest) GetCell() string {
+	if x != nil {
+		return x.Cell
+	}
+	return ""
+}
+
+func (x *ReportDeathRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ReportDeathRequest) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
+	}
+	return nil
+}
+
+type ReportDeathResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportDeathResponse) Reset() {
+	*x = ReportDeathResponse{}
+	mi := &file_conch_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportDeathResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportDeathResponse) ProtoMessage() {}
+
+func (x *ReportDeathResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportDeathResponse.ProtoReflect.Descriptor instead.
+func (*ReportDeathResponse) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ReportDeathResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // EndSession lets an operator end any client's session.
 type EndSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3908,7 +4055,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4067,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[20]
+	mi := &file_conch_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4080,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{20}
+	return file_conch_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EndSessionRequest) GetCell() string {
@@ -3981,7 +4128,7 @@ type EndSessionResponse struct {
 
 func (x *EndSessionResponse) Reset() {
 	*x = EndSessionResponse{}
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4140,7 @@ func (x *EndSessionResponse) String() string {
 func (*EndSessionResponse) ProtoMessage() {}
 
 func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[21]
+	mi := &file_conch_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4153,7 @@ func (x *EndSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionResponse.ProtoReflect.Descriptor instead.
 func (*EndSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{21}
+	return file_conch_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EndSessionResponse) GetRevision() uint64 {
@@ -4037,7 +4184,7 @@ type AttachSessionRequest struct {
 
 func (x *AttachSessionRequest) Reset() {
 	*x = AttachSessionRequest{}
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4049,7 +4196,7 @@ func (x *AttachSessionRequest) String() string {
 func (*AttachSessionRequest) ProtoMessage() {}
 
 func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[22]
+	mi := &file_conch_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4062,7 +4209,7 @@ func (x *AttachSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionRequest.ProtoReflect.Descriptor instead.
 func (*AttachSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{22}
+	return file_conch_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AttachSessionRequest) GetCell() string {
@@ -4102,7 +4249,7 @@ type AttachSessionResponse struct {
 
 func (x *AttachSessionResponse) Reset() {
 	*x = AttachSessionResponse{}
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4261,7 @@ func (x *AttachSessionResponse) String() string {
 func (*AttachSessionResponse) ProtoMessage() {}
 
 func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[23]
+	mi := &file_conch_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4274,7 @@ func (x *AttachSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSessionResponse.ProtoReflect.Descriptor instead.
 func (*AttachSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{23}
+	return file_conch_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AttachSessionResponse) GetSession() uint64 {
@@ -4184,7 +4331,7 @@ type SessionEnded struct {
 
 func (x *SessionEnded) Reset() {
 	*x = SessionEnded{}
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4343,7 @@ func (x *SessionEnded) String() string {
 func (*SessionEnded) ProtoMessage() {}
 
 func (x *SessionEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[24]
+	mi := &file_conch_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4356,7 @@ func (x *SessionEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnded.ProtoReflect.Descriptor instead.
 func (*SessionEnded) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{24}
+	return file_conch_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SessionEnded) GetSession() uint64 {
@@ -4254,13 +4401,16 @@ type SessionInfo struct {
 	KeyCount        uint32                 `protobuf:"varint,10,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`
 	Owner           string                 `protobuf:"bytes,11,opt,name=owner,proto3" json:"owner,omitempty"` // identity that opened the session; empty if authentication was disabled
 	ElectionCount   uint32                 `protobuf:"varint,12,opt,name=election_count,json=electionCount,proto3" json:"election_count,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The time since the client of a holder, waiter or candidate closed its stream; 0 if it counts as
+	// connected. Its waiting claims are passed over until it is back. Watch events omit this field.
+	DisconnectedMs uint64 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4272,7 +4422,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[25]
+	mi := &file_conch_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4285,7 +4435,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{25}
+	return file_conch_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -4372,6 +4522,13 @@ func (x *SessionInfo) GetElectionCount() uint32 {
 	return 0
 }
 
+func (x *SessionInfo) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
+}
+
 type ListSessionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -4384,7 +4541,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4396,7 +4553,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[26]
+	mi := &file_conch_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4409,7 +4566,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{26}
+	return file_conch_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListSessionsRequest) GetCell() string {
@@ -4451,7 +4608,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4620,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[27]
+	mi := &file_conch_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4633,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{27}
+	return file_conch_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -4511,7 +4668,7 @@ type ShowSessionRequest struct {
 
 func (x *ShowSessionRequest) Reset() {
 	*x = ShowSessionRequest{}
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4680,7 @@ func (x *ShowSessionRequest) String() string {
 func (*ShowSessionRequest) ProtoMessage() {}
 
 func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[28]
+	mi := &file_conch_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4693,7 @@ func (x *ShowSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionRequest.ProtoReflect.Descriptor instead.
 func (*ShowSessionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{28}
+	return file_conch_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ShowSessionRequest) GetCell() string {
@@ -4570,7 +4727,7 @@ type ShowSessionResponse struct {
 
 func (x *ShowSessionResponse) Reset() {
 	*x = ShowSessionResponse{}
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4739,7 @@ func (x *ShowSessionResponse) String() string {
 func (*ShowSessionResponse) ProtoMessage() {}
 
 func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[29]
+	mi := &file_conch_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4752,7 @@ func (x *ShowSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSessionResponse.ProtoReflect.Descriptor instead.
 func (*ShowSessionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{29}
+	return file_conch_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ShowSessionResponse) GetSession() *SessionInfo {
@@ -4625,7 +4782,7 @@ type ClaimItem struct {
 
 func (x *ClaimItem) Reset() {
 	*x = ClaimItem{}
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4637,7 +4794,7 @@ func (x *ClaimItem) String() string {
 func (*ClaimItem) ProtoMessage() {}
 
 func (x *ClaimItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[30]
+	mi := &file_conch_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4650,7 +4807,7 @@ func (x *ClaimItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimItem.ProtoReflect.Descriptor instead.
 func (*ClaimItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{30}
+	return file_conch_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClaimItem) GetName() string {
@@ -4712,7 +4869,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4881,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[31]
+	mi := &file_conch_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4894,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{31}
+	return file_conch_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AcquireRequest) GetCell() string {
@@ -4857,7 +5014,7 @@ type Predecessor struct {
 
 func (x *Predecessor) Reset() {
 	*x = Predecessor{}
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +5026,7 @@ func (x *Predecessor) String() string {
 func (*Predecessor) ProtoMessage() {}
 
 func (x *Predecessor) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[32]
+	mi := &file_conch_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +5039,7 @@ func (x *Predecessor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Predecessor.ProtoReflect.Descriptor instead.
 func (*Predecessor) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{32}
+	return file_conch_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Predecessor) GetToken() uint64 {
@@ -4973,7 +5130,7 @@ type AcquireResponse struct {
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4985,7 +5142,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[33]
+	mi := &file_conch_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4998,7 +5155,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{33}
+	return file_conch_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AcquireResponse) GetSession() uint64 {
@@ -5115,7 +5272,7 @@ type ClaimEvent struct {
 
 func (x *ClaimEvent) Reset() {
 	*x = ClaimEvent{}
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5284,7 @@ func (x *ClaimEvent) String() string {
 func (*ClaimEvent) ProtoMessage() {}
 
 func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[34]
+	mi := &file_conch_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5297,7 @@ func (x *ClaimEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimEvent.ProtoReflect.Descriptor instead.
 func (*ClaimEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{34}
+	return file_conch_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClaimEvent) GetSession() uint64 {
@@ -5205,7 +5362,7 @@ type WatchContentionRequest struct {
 
 func (x *WatchContentionRequest) Reset() {
 	*x = WatchContentionRequest{}
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5217,7 +5374,7 @@ func (x *WatchContentionRequest) String() string {
 func (*WatchContentionRequest) ProtoMessage() {}
 
 func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[35]
+	mi := &file_conch_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5230,7 +5387,7 @@ func (x *WatchContentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContentionRequest.ProtoReflect.Descriptor instead.
 func (*WatchContentionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{35}
+	return file_conch_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchContentionRequest) GetCell() string {
@@ -5274,7 +5431,7 @@ type Contention struct {
 
 func (x *Contention) Reset() {
 	*x = Contention{}
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5286,7 +5443,7 @@ func (x *Contention) String() string {
 func (*Contention) ProtoMessage() {}
 
 func (x *Contention) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[36]
+	mi := &file_conch_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5299,7 +5456,7 @@ func (x *Contention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contention.ProtoReflect.Descriptor instead.
 func (*Contention) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{36}
+	return file_conch_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Contention) GetSession() uint64 {
@@ -5352,7 +5509,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5521,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[37]
+	mi := &file_conch_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5534,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{37}
+	return file_conch_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReleaseRequest) GetCell() string {
@@ -5440,7 +5597,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5609,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[38]
+	mi := &file_conch_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5622,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{38}
+	return file_conch_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReleaseResponse) GetRevision() uint64 {
@@ -5499,7 +5656,7 @@ type CancelClaimRequest struct {
 
 func (x *CancelClaimRequest) Reset() {
 	*x = CancelClaimRequest{}
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +5668,7 @@ func (x *CancelClaimRequest) String() string {
 func (*CancelClaimRequest) ProtoMessage() {}
 
 func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[39]
+	mi := &file_conch_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +5681,7 @@ func (x *CancelClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimRequest.ProtoReflect.Descriptor instead.
 func (*CancelClaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{39}
+	return file_conch_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CancelClaimRequest) GetCell() string {
@@ -5572,7 +5729,7 @@ type CancelClaimResponse struct {
 
 func (x *CancelClaimResponse) Reset() {
 	*x = CancelClaimResponse{}
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5584,7 +5741,7 @@ func (x *CancelClaimResponse) String() string {
 func (*CancelClaimResponse) ProtoMessage() {}
 
 func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[40]
+	mi := &file_conch_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5597,7 +5754,7 @@ func (x *CancelClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelClaimResponse.ProtoReflect.Descriptor instead.
 func (*CancelClaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{40}
+	return file_conch_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CancelClaimResponse) GetWasGranted() bool {
@@ -5615,27 +5772,28 @@ func (x *CancelClaimResponse) GetRevision() uint64 {
 }
 
 type LockHolder struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	SinceUnixMs   int64                  `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Permits       uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
-	SinceRevision uint64                 `protobuf:"varint,6,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	AtMostMs      uint64                 `protobuf:"varint,8,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`   // remaining maximum hold time; 0 means unlimited
-	Identity      string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                      // identity that opened the session; empty if authentication was disabled, or the caller may not see the session
-	Kept          bool                   `protobuf:"varint,10,opt,name=kept,proto3" json:"kept,omitempty"`                            // the client may be caching the lock without using it
-	Value         []byte                 `protobuf:"bytes,11,opt,name=value,proto3" json:"value,omitempty"`                           // the last value that the holder set
-	Waits         []*HolderWait          `protobuf:"bytes,12,rep,name=waits,proto3" json:"waits,omitempty"`                           // only in ShowLock: up to 3 waiting claims, for up to 16 holders
-	ExpiresMs     uint64                 `protobuf:"varint,13,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // only in ShowLock and ListLocks, if the holder is a lock handle: time until the lock expires without a renewal
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token          uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	SinceUnixMs    int64                  `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	Labels         map[string]string      `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Permits        uint32                 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
+	SinceRevision  uint64                 `protobuf:"varint,6,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
+	Sequence       uint64                 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	AtMostMs       uint64                 `protobuf:"varint,8,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`                   // remaining maximum hold time; 0 means unlimited
+	Identity       string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                                      // identity that opened the session; empty if authentication was disabled, or the caller may not see the session
+	Kept           bool                   `protobuf:"varint,10,opt,name=kept,proto3" json:"kept,omitempty"`                                            // the client may be caching the lock without using it
+	Value          []byte                 `protobuf:"bytes,11,opt,name=value,proto3" json:"value,omitempty"`                                           // the last value that the holder set
+	Waits          []*HolderWait          `protobuf:"bytes,12,rep,name=waits,proto3" json:"waits,omitempty"`                                           // only in ShowLock: up to 3 waiting claims, for up to 16 holders
+	ExpiresMs      uint64                 `protobuf:"varint,13,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`                 // only in ShowLock and ListLocks, if the holder is a lock handle: time until the lock expires without a renewal
+	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5805,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[41]
+	mi := &file_conch_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5818,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{41}
+	return file_conch_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LockHolder) GetSession() uint64 {
@@ -5754,6 +5912,13 @@ func (x *LockHolder) GetExpiresMs() uint64 {
 	return 0
 }
 
+func (x *LockHolder) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
+}
+
 // HolderWait is a waiting claim of a lock's holder.
 type HolderWait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5768,7 +5933,7 @@ type HolderWait struct {
 
 func (x *HolderWait) Reset() {
 	*x = HolderWait{}
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5945,7 @@ func (x *HolderWait) String() string {
 func (*HolderWait) ProtoMessage() {}
 
 func (x *HolderWait) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[42]
+	mi := &file_conch_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5958,7 @@ func (x *HolderWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderWait.ProtoReflect.Descriptor instead.
 func (*HolderWait) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{42}
+	return file_conch_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HolderWait) GetNames() []string {
@@ -5832,23 +5997,24 @@ func (x *HolderWait) GetUnder() bool {
 }
 
 type LockWaiter struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Position      uint32                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
-	SinceUnixMs   int64                  `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
-	DeadlineMs    uint64                 `protobuf:"varint,4,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // remaining wait time; 0 means no timeout
-	Labels        map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Mode          Mode                   `protobuf:"varint,6,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
-	Permits       uint32                 `protobuf:"varint,7,opt,name=permits,proto3" json:"permits,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Identity      string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"` // as in LockHolder
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Position       uint32                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	SinceUnixMs    int64                  `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	DeadlineMs     uint64                 `protobuf:"varint,4,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // remaining wait time; 0 means no timeout
+	Labels         map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Mode           Mode                   `protobuf:"varint,6,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
+	Permits        uint32                 `protobuf:"varint,7,opt,name=permits,proto3" json:"permits,omitempty"`
+	Sequence       uint64                 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Identity       string                 `protobuf:"bytes,9,opt,name=identity,proto3" json:"identity,omitempty"`                                      // as in LockHolder
+	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LockWaiter) Reset() {
 	*x = LockWaiter{}
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +6026,7 @@ func (x *LockWaiter) String() string {
 func (*LockWaiter) ProtoMessage() {}
 
 func (x *LockWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[43]
+	mi := &file_conch_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +6039,7 @@ func (x *LockWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWaiter.ProtoReflect.Descriptor instead.
 func (*LockWaiter) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{43}
+	return file_conch_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LockWaiter) GetSession() uint64 {
@@ -5939,27 +6105,35 @@ func (x *LockWaiter) GetIdentity() string {
 	return ""
 }
 
+func (x *LockWaiter) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
+}
+
 type LockInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Mode          Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // the most recent token
-	Holders       []*LockHolder          `protobuf:"bytes,4,rep,name=holders,proto3" json:"holders,omitempty"`
-	Waiters       []*LockWaiter          `protobuf:"bytes,5,rep,name=waiters,proto3" json:"waiters,omitempty"` // the first 1000 waiters; waiter_count is the total
-	Capacity      uint32                 `protobuf:"varint,6,opt,name=capacity,proto3" json:"capacity,omitempty"`
-	DelayedMs     uint64                 `protobuf:"varint,7,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"` // remaining time during which the lock is not granted
-	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`                    // revision at which the record last changed
-	WaiterCount   uint32                 `protobuf:"varint,9,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
-	Last          *Predecessor           `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`          // the most recent tenure that has ended
-	Ended         []*Predecessor         `protobuf:"bytes,11,rep,name=ended,proto3" json:"ended,omitempty"`        // the tenures that ended at this revision
-	Stopping      []*StoppingHolder      `protobuf:"bytes,180,rep,name=stopping,proto3" json:"stopping,omitempty"` // the first 16 former holders that keep their place; not set in watch events
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Mode              Mode                   `protobuf:"varint,2,opt,name=mode,proto3,enum=conch.v1.Mode" json:"mode,omitempty"`
+	Token             uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // the most recent token
+	Holders           []*LockHolder          `protobuf:"bytes,4,rep,name=holders,proto3" json:"holders,omitempty"`
+	Waiters           []*LockWaiter          `protobuf:"bytes,5,rep,name=waiters,proto3" json:"waiters,omitempty"` // the first 1000 waiters; waiter_count is the total
+	Capacity          uint32                 `protobuf:"varint,6,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	DelayedMs         uint64                 `protobuf:"varint,7,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"` // remaining time during which the lock is not granted
+	Revision          uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`                    // revision at which the record last changed
+	WaiterCount       uint32                 `protobuf:"varint,9,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
+	Last              *Predecessor           `protobuf:"bytes,10,opt,name=last,proto3" json:"last,omitempty"`                                                      // the most recent tenure that has ended
+	Ended             []*Predecessor         `protobuf:"bytes,11,rep,name=ended,proto3" json:"ended,omitempty"`                                                    // the tenures that ended at this revision
+	Stopping          []*StoppingHolder      `protobuf:"bytes,180,rep,name=stopping,proto3" json:"stopping,omitempty"`                                             // the first 16 former holders that keep their place; not set in watch events
+	DisconnectedCount uint32                 `protobuf:"varint,190,opt,name=disconnected_count,json=disconnectedCount,proto3" json:"disconnected_count,omitempty"` // the waiters in waiter_count that are passed over because their clients are disconnected; they are listed last
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *LockInfo) Reset() {
 	*x = LockInfo{}
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5971,7 +6145,7 @@ func (x *LockInfo) String() string {
 func (*LockInfo) ProtoMessage() {}
 
 func (x *LockInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[44]
+	mi := &file_conch_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5984,7 +6158,7 @@ func (x *LockInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockInfo.ProtoReflect.Descriptor instead.
 func (*LockInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{44}
+	return file_conch_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LockInfo) GetName() string {
@@ -6071,6 +6245,13 @@ func (x *LockInfo) GetStopping() []*StoppingHolder {
 	return nil
 }
 
+func (x *LockInfo) GetDisconnectedCount() uint32 {
+	if x != nil {
+		return x.DisconnectedCount
+	}
+	return 0
+}
+
 type ListLocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -6083,7 +6264,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6276,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[45]
+	mi := &file_conch_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6289,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{45}
+	return file_conch_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListLocksRequest) GetCell() string {
@@ -6150,7 +6331,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6162,7 +6343,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[46]
+	mi := &file_conch_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6175,7 +6356,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{46}
+	return file_conch_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListLocksResponse) GetLocks() []*LockInfo {
@@ -6209,7 +6390,7 @@ type ShowLockRequest struct {
 
 func (x *ShowLockRequest) Reset() {
 	*x = ShowLockRequest{}
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6221,7 +6402,7 @@ func (x *ShowLockRequest) String() string {
 func (*ShowLockRequest) ProtoMessage() {}
 
 func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[47]
+	mi := &file_conch_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6234,7 +6415,7 @@ func (x *ShowLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockRequest.ProtoReflect.Descriptor instead.
 func (*ShowLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{47}
+	return file_conch_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShowLockRequest) GetCell() string {
@@ -6262,7 +6443,7 @@ type ShowLockResponse struct {
 
 func (x *ShowLockResponse) Reset() {
 	*x = ShowLockResponse{}
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6455,7 @@ func (x *ShowLockResponse) String() string {
 func (*ShowLockResponse) ProtoMessage() {}
 
 func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[48]
+	mi := &file_conch_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6468,7 @@ func (x *ShowLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowLockResponse.ProtoReflect.Descriptor instead.
 func (*ShowLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{48}
+	return file_conch_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShowLockResponse) GetLock() *LockInfo {
@@ -6324,7 +6505,7 @@ type LockHistoryRequest struct {
 
 func (x *LockHistoryRequest) Reset() {
 	*x = LockHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6336,7 +6517,7 @@ func (x *LockHistoryRequest) String() string {
 func (*LockHistoryRequest) ProtoMessage() {}
 
 func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[49]
+	mi := &file_conch_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6349,7 +6530,7 @@ func (x *LockHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryRequest.ProtoReflect.Descriptor instead.
 func (*LockHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{49}
+	return file_conch_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LockHistoryRequest) GetCell() string {
@@ -6403,7 +6584,7 @@ type LockTenure struct {
 
 func (x *LockTenure) Reset() {
 	*x = LockTenure{}
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6415,7 +6596,7 @@ func (x *LockTenure) String() string {
 func (*LockTenure) ProtoMessage() {}
 
 func (x *LockTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[50]
+	mi := &file_conch_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6428,7 +6609,7 @@ func (x *LockTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockTenure.ProtoReflect.Descriptor instead.
 func (*LockTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{50}
+	return file_conch_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LockTenure) GetName() string {
@@ -6550,7 +6731,7 @@ type LockHistoryResponse struct {
 
 func (x *LockHistoryResponse) Reset() {
 	*x = LockHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6562,7 +6743,7 @@ func (x *LockHistoryResponse) String() string {
 func (*LockHistoryResponse) ProtoMessage() {}
 
 func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[51]
+	mi := &file_conch_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6575,7 +6756,7 @@ func (x *LockHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHistoryResponse.ProtoReflect.Descriptor instead.
 func (*LockHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{51}
+	return file_conch_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LockHistoryResponse) GetTenures() []*LockTenure {
@@ -6633,7 +6814,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6645,7 +6826,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[52]
+	mi := &file_conch_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6658,7 +6839,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{52}
+	return file_conch_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BreakLockRequest) GetCell() string {
@@ -6713,7 +6894,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6725,7 +6906,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[53]
+	mi := &file_conch_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6738,7 +6919,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{53}
+	return file_conch_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BreakLockResponse) GetRevision() uint64 {
@@ -6766,7 +6947,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6778,7 +6959,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[54]
+	mi := &file_conch_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6791,7 +6972,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{54}
+	return file_conch_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CheckTokenRequest) GetCell() string {
@@ -6826,7 +7007,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +7019,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[55]
+	mi := &file_conch_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +7032,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{55}
+	return file_conch_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CheckTokenResponse) GetCurrent() bool {
@@ -6896,7 +7077,7 @@ type ResizeSemaphoreRequest struct {
 
 func (x *ResizeSemaphoreRequest) Reset() {
 	*x = ResizeSemaphoreRequest{}
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +7089,7 @@ func (x *ResizeSemaphoreRequest) String() string {
 func (*ResizeSemaphoreRequest) ProtoMessage() {}
 
 func (x *ResizeSemaphoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[56]
+	mi := &file_conch_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +7102,7 @@ func (x *ResizeSemaphoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeSemaphoreRequest.ProtoReflect.Descriptor instead.
 func (*ResizeSemaphoreRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{56}
+	return file_conch_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ResizeSemaphoreRequest) GetCell() string {
@@ -6977,7 +7158,7 @@ type ResizeSemaphoreResponse struct {
 
 func (x *ResizeSemaphoreResponse) Reset() {
 	*x = ResizeSemaphoreResponse{}
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6989,7 +7170,7 @@ func (x *ResizeSemaphoreResponse) String() string {
 func (*ResizeSemaphoreResponse) ProtoMessage() {}
 
 func (x *ResizeSemaphoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[57]
+	mi := &file_conch_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7002,7 +7183,7 @@ func (x *ResizeSemaphoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeSemaphoreResponse.ProtoReflect.Descriptor instead.
 func (*ResizeSemaphoreResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{57}
+	return file_conch_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ResizeSemaphoreResponse) GetRevision() uint64 {
@@ -7042,7 +7223,7 @@ type LockHandle struct {
 
 func (x *LockHandle) Reset() {
 	*x = LockHandle{}
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7054,7 +7235,7 @@ func (x *LockHandle) String() string {
 func (*LockHandle) ProtoMessage() {}
 
 func (x *LockHandle) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[58]
+	mi := &file_conch_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7067,7 +7248,7 @@ func (x *LockHandle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHandle.ProtoReflect.Descriptor instead.
 func (*LockHandle) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{58}
+	return file_conch_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LockHandle) GetName() string {
@@ -7111,7 +7292,7 @@ type RenewHandleRequest struct {
 
 func (x *RenewHandleRequest) Reset() {
 	*x = RenewHandleRequest{}
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7304,7 @@ func (x *RenewHandleRequest) String() string {
 func (*RenewHandleRequest) ProtoMessage() {}
 
 func (x *RenewHandleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[59]
+	mi := &file_conch_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7317,7 @@ func (x *RenewHandleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHandleRequest.ProtoReflect.Descriptor instead.
 func (*RenewHandleRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{59}
+	return file_conch_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewHandleRequest) GetCell() string {
@@ -7171,7 +7352,7 @@ type RenewHandleResponse struct {
 
 func (x *RenewHandleResponse) Reset() {
 	*x = RenewHandleResponse{}
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7183,7 +7364,7 @@ func (x *RenewHandleResponse) String() string {
 func (*RenewHandleResponse) ProtoMessage() {}
 
 func (x *RenewHandleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[60]
+	mi := &file_conch_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7196,7 +7377,7 @@ func (x *RenewHandleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHandleResponse.ProtoReflect.Descriptor instead.
 func (*RenewHandleResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{60}
+	return file_conch_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewHandleResponse) GetRevision() uint64 {
@@ -7232,7 +7413,7 @@ type ReleaseHandleRequest struct {
 
 func (x *ReleaseHandleRequest) Reset() {
 	*x = ReleaseHandleRequest{}
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7244,7 +7425,7 @@ func (x *ReleaseHandleRequest) String() string {
 func (*ReleaseHandleRequest) ProtoMessage() {}
 
 func (x *ReleaseHandleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[61]
+	mi := &file_conch_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7257,7 +7438,7 @@ func (x *ReleaseHandleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHandleRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseHandleRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{61}
+	return file_conch_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReleaseHandleRequest) GetCell() string {
@@ -7284,7 +7465,7 @@ type ReleaseHandleResponse struct {
 
 func (x *ReleaseHandleResponse) Reset() {
 	*x = ReleaseHandleResponse{}
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7296,7 +7477,7 @@ func (x *ReleaseHandleResponse) String() string {
 func (*ReleaseHandleResponse) ProtoMessage() {}
 
 func (x *ReleaseHandleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[62]
+	mi := &file_conch_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7309,7 +7490,7 @@ func (x *ReleaseHandleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHandleResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseHandleResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{62}
+	return file_conch_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReleaseHandleResponse) GetRevision() uint64 {
@@ -7352,7 +7533,7 @@ type CampaignRequest struct {
 
 func (x *CampaignRequest) Reset() {
 	*x = CampaignRequest{}
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7545,7 @@ func (x *CampaignRequest) String() string {
 func (*CampaignRequest) ProtoMessage() {}
 
 func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[63]
+	mi := &file_conch_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7558,7 @@ func (x *CampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignRequest.ProtoReflect.Descriptor instead.
 func (*CampaignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{63}
+	return file_conch_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CampaignRequest) GetCell() string {
@@ -7514,7 +7695,7 @@ type CampaignResponse struct {
 
 func (x *CampaignResponse) Reset() {
 	*x = CampaignResponse{}
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7526,7 +7707,7 @@ func (x *CampaignResponse) String() string {
 func (*CampaignResponse) ProtoMessage() {}
 
 func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[64]
+	mi := &file_conch_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7539,7 +7720,7 @@ func (x *CampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignResponse.ProtoReflect.Descriptor instead.
 func (*CampaignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{64}
+	return file_conch_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CampaignResponse) GetSession() uint64 {
@@ -7669,7 +7850,7 @@ type ProclaimRequest struct {
 
 func (x *ProclaimRequest) Reset() {
 	*x = ProclaimRequest{}
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7681,7 +7862,7 @@ func (x *ProclaimRequest) String() string {
 func (*ProclaimRequest) ProtoMessage() {}
 
 func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[65]
+	mi := &file_conch_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7694,7 +7875,7 @@ func (x *ProclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimRequest.ProtoReflect.Descriptor instead.
 func (*ProclaimRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{65}
+	return file_conch_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ProclaimRequest) GetCell() string {
@@ -7762,7 +7943,7 @@ type ProclaimResponse struct {
 
 func (x *ProclaimResponse) Reset() {
 	*x = ProclaimResponse{}
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7774,7 +7955,7 @@ func (x *ProclaimResponse) String() string {
 func (*ProclaimResponse) ProtoMessage() {}
 
 func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[66]
+	mi := &file_conch_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7787,7 +7968,7 @@ func (x *ProclaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProclaimResponse.ProtoReflect.Descriptor instead.
 func (*ProclaimResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{66}
+	return file_conch_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ProclaimResponse) GetRevision() uint64 {
@@ -7816,7 +7997,7 @@ type ResignRequest struct {
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7828,7 +8009,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[67]
+	mi := &file_conch_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7841,7 +8022,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{67}
+	return file_conch_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ResignRequest) GetCell() string {
@@ -7932,7 +8113,7 @@ type ResignResponse struct {
 
 func (x *ResignResponse) Reset() {
 	*x = ResignResponse{}
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7944,7 +8125,7 @@ func (x *ResignResponse) String() string {
 func (*ResignResponse) ProtoMessage() {}
 
 func (x *ResignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[68]
+	mi := &file_conch_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7957,7 +8138,7 @@ func (x *ResignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignResponse.ProtoReflect.Descriptor instead.
 func (*ResignResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{68}
+	return file_conch_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ResignResponse) GetRevision() uint64 {
@@ -7998,7 +8179,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8010,7 +8191,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[69]
+	mi := &file_conch_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8023,7 +8204,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{69}
+	return file_conch_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TransferRequest) GetCell() string {
@@ -8100,7 +8281,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8112,7 +8293,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[70]
+	mi := &file_conch_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8125,7 +8306,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{70}
+	return file_conch_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransferResponse) GetRevision() uint64 {
@@ -8150,26 +8331,27 @@ func (x *TransferResponse) GetStopping() *StoppingHolder {
 }
 
 type Candidate struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Position      uint32                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`     // 1 is next
-	Priority      int32                  `protobuf:"zigzag32,4,opt,name=priority,proto3" json:"priority,omitempty"`   // the requested priority
-	Effective     int32                  `protobuf:"zigzag32,5,opt,name=effective,proto3" json:"effective,omitempty"` // the priority including points gained by waiting
-	Preempt       bool                   `protobuf:"varint,6,opt,name=preempt,proto3" json:"preempt,omitempty"`
-	SinceUnixMs   int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
-	DeadlineMs    uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // remaining wait time; 0 means no timeout
-	Labels        map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Sequence      uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Identity      string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                     // as in LockHolder
-	OverdueMs     uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"` // the time since the session's last keep-alive if that is half its TTL or more; otherwise 0
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Value          []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Position       uint32                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"`     // 1 is next
+	Priority       int32                  `protobuf:"zigzag32,4,opt,name=priority,proto3" json:"priority,omitempty"`   // the requested priority
+	Effective      int32                  `protobuf:"zigzag32,5,opt,name=effective,proto3" json:"effective,omitempty"` // the priority including points gained by waiting
+	Preempt        bool                   `protobuf:"varint,6,opt,name=preempt,proto3" json:"preempt,omitempty"`
+	SinceUnixMs    int64                  `protobuf:"varint,7,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	DeadlineMs     uint64                 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // remaining wait time; 0 means no timeout
+	Labels         map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Identity       string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                                     // as in LockHolder
+	OverdueMs      uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`                 // the time since the session's last keep-alive if that is half its TTL or more; otherwise 0
+	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8181,7 +8363,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[71]
+	mi := &file_conch_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8194,7 +8376,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{71}
+	return file_conch_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Candidate) GetSession() uint64 {
@@ -8281,26 +8463,34 @@ func (x *Candidate) GetOverdueMs() uint64 {
 	return 0
 }
 
+func (x *Candidate) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
+}
+
 type Leader struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	SinceUnixMs   int64                  `protobuf:"varint,4,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
-	SinceRevision uint64                 `protobuf:"varint,5,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
-	Labels        map[string]string      `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Priority      int32                  `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	TenureMs      uint64                 `protobuf:"varint,9,opt,name=tenure_ms,json=tenureMs,proto3" json:"tenure_ms,omitempty"`    // how long after its election the leader cannot be preempted
-	AtMostMs      uint64                 `protobuf:"varint,10,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"` // remaining maximum hold time; 0 means unlimited
-	Identity      string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                    // as in LockHolder
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Session        uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token          uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Value          []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	SinceUnixMs    int64                  `protobuf:"varint,4,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
+	SinceRevision  uint64                 `protobuf:"varint,5,opt,name=since_revision,json=sinceRevision,proto3" json:"since_revision,omitempty"`
+	Labels         map[string]string      `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Priority       int32                  `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
+	Sequence       uint64                 `protobuf:"varint,8,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	TenureMs       uint64                 `protobuf:"varint,9,opt,name=tenure_ms,json=tenureMs,proto3" json:"tenure_ms,omitempty"`                     // how long after its election the leader cannot be preempted
+	AtMostMs       uint64                 `protobuf:"varint,10,opt,name=at_most_ms,json=atMostMs,proto3" json:"at_most_ms,omitempty"`                  // remaining maximum hold time; 0 means unlimited
+	Identity       string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                                     // as in LockHolder
+	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Leader) Reset() {
 	*x = Leader{}
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8312,7 +8502,7 @@ func (x *Leader) String() string {
 func (*Leader) ProtoMessage() {}
 
 func (x *Leader) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[72]
+	mi := &file_conch_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8325,7 +8515,7 @@ func (x *Leader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leader.ProtoReflect.Descriptor instead.
 func (*Leader) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{72}
+	return file_conch_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Leader) GetSession() uint64 {
@@ -8405,29 +8595,37 @@ func (x *Leader) GetIdentity() string {
 	return ""
 }
 
+func (x *Leader) GetDisconnectedMs() uint64 {
+	if x != nil {
+		return x.DisconnectedMs
+	}
+	return 0
+}
+
 type ElectionInfo struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Term           uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`            // number of leaders that the election has had, starting at 1
-	Token          uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`          // the latest leader's token
-	Leader         *Leader                `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`         // absent if there is no leader
-	Candidates     []*Candidate           `protobuf:"bytes,5,rep,name=candidates,proto3" json:"candidates,omitempty"` // the first 1000 candidates; candidate_count is the total
-	CandidateCount uint32                 `protobuf:"varint,6,opt,name=candidate_count,json=candidateCount,proto3" json:"candidate_count,omitempty"`
-	Revision       uint64                 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`                                    // revision at which the record last changed
-	Last           *Predecessor           `protobuf:"bytes,8,opt,name=last,proto3" json:"last,omitempty"`                                             // the most recent tenure that has ended
-	Ended          []*Predecessor         `protobuf:"bytes,9,rep,name=ended,proto3" json:"ended,omitempty"`                                           // the tenure that ended at this revision
-	CreateRevision uint64                 `protobuf:"varint,10,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"` // revision of the first leader; if it changes, the record was compacted and terms restarted at 1
-	AgingMs        uint64                 `protobuf:"varint,11,opt,name=aging_ms,json=agingMs,proto3" json:"aging_ms,omitempty"`                      // wait time per extra priority point; 0 if there is no leader
-	PreemptMs      uint64                 `protobuf:"varint,12,opt,name=preempt_ms,json=preemptMs,proto3" json:"preempt_ms,omitempty"`                // time until the leader is due to be preempted; 0 if no candidate is waiting to preempt; not set in watch events
-	DelayedMs      uint64                 `protobuf:"varint,13,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"`                // remaining time during which no candidate is elected
-	Stopping       *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"`                                   // the former leader, if it keeps its place; not set in watch events
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Term              uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`            // number of leaders that the election has had, starting at 1
+	Token             uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`          // the latest leader's token
+	Leader            *Leader                `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`         // absent if there is no leader
+	Candidates        []*Candidate           `protobuf:"bytes,5,rep,name=candidates,proto3" json:"candidates,omitempty"` // the first 1000 candidates; candidate_count is the total
+	CandidateCount    uint32                 `protobuf:"varint,6,opt,name=candidate_count,json=candidateCount,proto3" json:"candidate_count,omitempty"`
+	Revision          uint64                 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`                                              // revision at which the record last changed
+	Last              *Predecessor           `protobuf:"bytes,8,opt,name=last,proto3" json:"last,omitempty"`                                                       // the most recent tenure that has ended
+	Ended             []*Predecessor         `protobuf:"bytes,9,rep,name=ended,proto3" json:"ended,omitempty"`                                                     // the tenure that ended at this revision
+	CreateRevision    uint64                 `protobuf:"varint,10,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"`           // revision of the first leader; if it changes, the record was compacted and terms restarted at 1
+	AgingMs           uint64                 `protobuf:"varint,11,opt,name=aging_ms,json=agingMs,proto3" json:"aging_ms,omitempty"`                                // wait time per extra priority point; 0 if there is no leader
+	PreemptMs         uint64                 `protobuf:"varint,12,opt,name=preempt_ms,json=preemptMs,proto3" json:"preempt_ms,omitempty"`                          // time until the leader is due to be preempted; 0 if no candidate is waiting to preempt; not set in watch events
+	DelayedMs         uint64                 `protobuf:"varint,13,opt,name=delayed_ms,json=delayedMs,proto3" json:"delayed_ms,omitempty"`                          // remaining time during which no candidate is elected
+	Stopping          *StoppingHolder        `protobuf:"bytes,180,opt,name=stopping,proto3" json:"stopping,omitempty"`                                             // the former leader, if it keeps its place; not set in watch events
+	DisconnectedCount uint32                 `protobuf:"varint,190,opt,name=disconnected_count,json=disconnectedCount,proto3" json:"disconnected_count,omitempty"` // as in LockInfo, for the candidates
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ElectionInfo) Reset() {
 	*x = ElectionInfo{}
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8637,7 @@ func (x *ElectionInfo) String() string {
 func (*ElectionInfo) ProtoMessage() {}
 
 func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[73]
+	mi := &file_conch_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8650,7 @@ func (x *ElectionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionInfo.ProtoReflect.Descriptor instead.
 func (*ElectionInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{73}
+	return file_conch_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ElectionInfo) GetName() string {
@@ -8553,6 +8751,13 @@ func (x *ElectionInfo) GetStopping() *StoppingHolder {
 	return nil
 }
 
+func (x *ElectionInfo) GetDisconnectedCount() uint32 {
+	if x != nil {
+		return x.DisconnectedCount
+	}
+	return 0
+}
+
 type ListElectionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`
@@ -8565,7 +8770,7 @@ type ListElectionsRequest struct {
 
 func (x *ListElectionsRequest) Reset() {
 	*x = ListElectionsRequest{}
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8577,7 +8782,7 @@ func (x *ListElectionsRequest) String() string {
 func (*ListElectionsRequest) ProtoMessage() {}
 
 func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[74]
+	mi := &file_conch_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8590,7 +8795,7 @@ func (x *ListElectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListElectionsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{74}
+	return file_conch_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListElectionsRequest) GetCell() string {
@@ -8632,7 +8837,7 @@ type ListElectionsResponse struct {
 
 func (x *ListElectionsResponse) Reset() {
 	*x = ListElectionsResponse{}
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8644,7 +8849,7 @@ func (x *ListElectionsResponse) String() string {
 func (*ListElectionsResponse) ProtoMessage() {}
 
 func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[75]
+	mi := &file_conch_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8657,7 +8862,7 @@ func (x *ListElectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListElectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListElectionsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{75}
+	return file_conch_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListElectionsResponse) GetElections() []*ElectionInfo {
@@ -8691,7 +8896,7 @@ type ShowElectionRequest struct {
 
 func (x *ShowElectionRequest) Reset() {
 	*x = ShowElectionRequest{}
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8703,7 +8908,7 @@ func (x *ShowElectionRequest) String() string {
 func (*ShowElectionRequest) ProtoMessage() {}
 
 func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[76]
+	mi := &file_conch_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8716,7 +8921,7 @@ func (x *ShowElectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionRequest.ProtoReflect.Descriptor instead.
 func (*ShowElectionRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{76}
+	return file_conch_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ShowElectionRequest) GetCell() string {
@@ -8743,7 +8948,7 @@ type ShowElectionResponse struct {
 
 func (x *ShowElectionResponse) Reset() {
 	*x = ShowElectionResponse{}
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8755,7 +8960,7 @@ func (x *ShowElectionResponse) String() string {
 func (*ShowElectionResponse) ProtoMessage() {}
 
 func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[77]
+	mi := &file_conch_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8768,7 +8973,7 @@ func (x *ShowElectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowElectionResponse.ProtoReflect.Descriptor instead.
 func (*ShowElectionResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{77}
+	return file_conch_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ShowElectionResponse) GetElection() *ElectionInfo {
@@ -8798,7 +9003,7 @@ type ElectionHistoryRequest struct {
 
 func (x *ElectionHistoryRequest) Reset() {
 	*x = ElectionHistoryRequest{}
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8810,7 +9015,7 @@ func (x *ElectionHistoryRequest) String() string {
 func (*ElectionHistoryRequest) ProtoMessage() {}
 
 func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[78]
+	mi := &file_conch_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8823,7 +9028,7 @@ func (x *ElectionHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{78}
+	return file_conch_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ElectionHistoryRequest) GetCell() string {
@@ -8878,7 +9083,7 @@ type LeaderTenure struct {
 
 func (x *LeaderTenure) Reset() {
 	*x = LeaderTenure{}
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8890,7 +9095,7 @@ func (x *LeaderTenure) String() string {
 func (*LeaderTenure) ProtoMessage() {}
 
 func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[79]
+	mi := &file_conch_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8903,7 +9108,7 @@ func (x *LeaderTenure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderTenure.ProtoReflect.Descriptor instead.
 func (*LeaderTenure) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{79}
+	return file_conch_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaderTenure) GetName() string {
@@ -9031,7 +9236,7 @@ type ElectionHistoryResponse struct {
 
 func (x *ElectionHistoryResponse) Reset() {
 	*x = ElectionHistoryResponse{}
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9043,7 +9248,7 @@ func (x *ElectionHistoryResponse) String() string {
 func (*ElectionHistoryResponse) ProtoMessage() {}
 
 func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[80]
+	mi := &file_conch_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9056,7 +9261,7 @@ func (x *ElectionHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ElectionHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{80}
+	return file_conch_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ElectionHistoryResponse) GetTenures() []*LeaderTenure {
@@ -9108,7 +9313,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9120,7 +9325,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[81]
+	mi := &file_conch_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9133,7 +9338,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{81}
+	return file_conch_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -9204,7 +9409,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9216,7 +9421,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[82]
+	mi := &file_conch_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9229,7 +9434,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{82}
+	return file_conch_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RangeRequest) GetCell() string {
@@ -9364,7 +9569,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9376,7 +9581,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[83]
+	mi := &file_conch_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9389,7 +9594,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{83}
+	return file_conch_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RangeResponse) GetKvs() []*KeyValue {
@@ -9439,7 +9644,7 @@ type CellClock struct {
 
 func (x *CellClock) Reset() {
 	*x = CellClock{}
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9451,7 +9656,7 @@ func (x *CellClock) String() string {
 func (*CellClock) ProtoMessage() {}
 
 func (x *CellClock) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[84]
+	mi := &file_conch_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9464,7 +9669,7 @@ func (x *CellClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellClock.ProtoReflect.Descriptor instead.
 func (*CellClock) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{84}
+	return file_conch_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CellClock) GetUnixMs() int64 {
@@ -9501,7 +9706,7 @@ type PutOp struct {
 
 func (x *PutOp) Reset() {
 	*x = PutOp{}
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9513,7 +9718,7 @@ func (x *PutOp) String() string {
 func (*PutOp) ProtoMessage() {}
 
 func (x *PutOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[85]
+	mi := &file_conch_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9526,7 +9731,7 @@ func (x *PutOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutOp.ProtoReflect.Descriptor instead.
 func (*PutOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{85}
+	return file_conch_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PutOp) GetKey() []byte {
@@ -9596,7 +9801,7 @@ type DeleteOp struct {
 
 func (x *DeleteOp) Reset() {
 	*x = DeleteOp{}
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9608,7 +9813,7 @@ func (x *DeleteOp) String() string {
 func (*DeleteOp) ProtoMessage() {}
 
 func (x *DeleteOp) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[86]
+	mi := &file_conch_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9621,7 +9826,7 @@ func (x *DeleteOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOp.ProtoReflect.Descriptor instead.
 func (*DeleteOp) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{86}
+	return file_conch_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeleteOp) GetKey() []byte {
@@ -9659,7 +9864,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9671,7 +9876,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[87]
+	mi := &file_conch_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9684,7 +9889,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{87}
+	return file_conch_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Compare) GetTarget() Compare_Target {
@@ -9744,7 +9949,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9756,7 +9961,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[88]
+	mi := &file_conch_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9769,7 +9974,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{88}
+	return file_conch_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Op) GetOp() isOp_Op {
@@ -9878,7 +10083,7 @@ type TxnRequest struct {
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9890,7 +10095,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[89]
+	mi := &file_conch_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9903,7 +10108,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{89}
+	return file_conch_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *TxnRequest) GetCell() string {
@@ -10002,7 +10207,7 @@ type JobAudit struct {
 
 func (x *JobAudit) Reset() {
 	*x = JobAudit{}
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10014,7 +10219,7 @@ func (x *JobAudit) String() string {
 func (*JobAudit) ProtoMessage() {}
 
 func (x *JobAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[90]
+	mi := &file_conch_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10027,7 +10232,7 @@ func (x *JobAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAudit.ProtoReflect.Descriptor instead.
 func (*JobAudit) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{90}
+	return file_conch_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *JobAudit) GetAction() string {
@@ -10064,7 +10269,7 @@ type SessionRenewal struct {
 
 func (x *SessionRenewal) Reset() {
 	*x = SessionRenewal{}
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10076,7 +10281,7 @@ func (x *SessionRenewal) String() string {
 func (*SessionRenewal) ProtoMessage() {}
 
 func (x *SessionRenewal) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[91]
+	mi := &file_conch_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10089,7 +10294,7 @@ func (x *SessionRenewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRenewal.ProtoReflect.Descriptor instead.
 func (*SessionRenewal) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{91}
+	return file_conch_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SessionRenewal) GetSession() uint64 {
@@ -10128,7 +10333,7 @@ type TxnUnlock struct {
 
 func (x *TxnUnlock) Reset() {
 	*x = TxnUnlock{}
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10140,7 +10345,7 @@ func (x *TxnUnlock) String() string {
 func (*TxnUnlock) ProtoMessage() {}
 
 func (x *TxnUnlock) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[92]
+	mi := &file_conch_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10153,7 +10358,7 @@ func (x *TxnUnlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnUnlock.ProtoReflect.Descriptor instead.
 func (*TxnUnlock) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{92}
+	return file_conch_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TxnUnlock) GetName() []byte {
@@ -10194,7 +10399,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10206,7 +10411,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[93]
+	mi := &file_conch_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10219,7 +10424,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{93}
+	return file_conch_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PutResult) GetPrev() *KeyValue {
@@ -10246,7 +10451,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10258,7 +10463,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[94]
+	mi := &file_conch_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10271,7 +10476,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{94}
+	return file_conch_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -10303,7 +10508,7 @@ type OpResult struct {
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10315,7 +10520,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[95]
+	mi := &file_conch_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10328,7 +10533,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{95}
+	return file_conch_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *OpResult) GetResult() isOpResult_Result {
@@ -10413,7 +10618,7 @@ type TxnResponse struct {
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10425,7 +10630,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[96]
+	mi := &file_conch_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10438,7 +10643,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{96}
+	return file_conch_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TxnResponse) GetSucceeded() bool {
@@ -10472,7 +10677,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10484,7 +10689,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[97]
+	mi := &file_conch_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10497,7 +10702,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{97}
+	return file_conch_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CompactRequest) GetCell() string {
@@ -10523,7 +10728,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10535,7 +10740,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[98]
+	mi := &file_conch_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10548,7 +10753,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{98}
+	return file_conch_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CompactResponse) GetRevision() uint64 {
@@ -10581,7 +10786,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10593,7 +10798,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[99]
+	mi := &file_conch_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10606,7 +10811,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{99}
+	return file_conch_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *WatchRequest) GetCell() string {
@@ -10695,7 +10900,7 @@ type CancelWatchRequest struct {
 
 func (x *CancelWatchRequest) Reset() {
 	*x = CancelWatchRequest{}
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10707,7 +10912,7 @@ func (x *CancelWatchRequest) String() string {
 func (*CancelWatchRequest) ProtoMessage() {}
 
 func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[100]
+	mi := &file_conch_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10720,7 +10925,7 @@ func (x *CancelWatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWatchRequest.ProtoReflect.Descriptor instead.
 func (*CancelWatchRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{100}
+	return file_conch_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CancelWatchRequest) GetWatch() uint64 {
@@ -10744,7 +10949,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10756,7 +10961,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[101]
+	mi := &file_conch_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10769,7 +10974,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{101}
+	return file_conch_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *WatchEvent) GetDeleted() bool {
@@ -10811,7 +11016,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10823,7 +11028,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[102]
+	mi := &file_conch_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10836,7 +11041,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{102}
+	return file_conch_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *WatchResponse) GetEvents() []*WatchEvent {
@@ -10890,7 +11095,7 @@ type PlanRunRequest struct {
 
 func (x *PlanRunRequest) Reset() {
 	*x = PlanRunRequest{}
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +11107,7 @@ func (x *PlanRunRequest) String() string {
 func (*PlanRunRequest) ProtoMessage() {}
 
 func (x *PlanRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[103]
+	mi := &file_conch_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +11120,7 @@ func (x *PlanRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRunRequest.ProtoReflect.Descriptor instead.
 func (*PlanRunRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{103}
+	return file_conch_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PlanRunRequest) GetCell() string {
@@ -11058,7 +11263,7 @@ type PlanRunResponse struct {
 
 func (x *PlanRunResponse) Reset() {
 	*x = PlanRunResponse{}
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11070,7 +11275,7 @@ func (x *PlanRunResponse) String() string {
 func (*PlanRunResponse) ProtoMessage() {}
 
 func (x *PlanRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[104]
+	mi := &file_conch_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11083,7 +11288,7 @@ func (x *PlanRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRunResponse.ProtoReflect.Descriptor instead.
 func (*PlanRunResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{104}
+	return file_conch_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PlanRunResponse) GetAction() PlanRunResponse_Action {
@@ -11167,7 +11372,7 @@ type JobRun struct {
 
 func (x *JobRun) Reset() {
 	*x = JobRun{}
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11179,7 +11384,7 @@ func (x *JobRun) String() string {
 func (*JobRun) ProtoMessage() {}
 
 func (x *JobRun) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[105]
+	mi := &file_conch_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11192,7 +11397,7 @@ func (x *JobRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
 func (*JobRun) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{105}
+	return file_conch_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *JobRun) GetBeginUnixMs() int64 {
@@ -11271,7 +11476,7 @@ type JobPause struct {
 
 func (x *JobPause) Reset() {
 	*x = JobPause{}
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11283,7 +11488,7 @@ func (x *JobPause) String() string {
 func (*JobPause) ProtoMessage() {}
 
 func (x *JobPause) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[106]
+	mi := &file_conch_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11296,7 +11501,7 @@ func (x *JobPause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPause.ProtoReflect.Descriptor instead.
 func (*JobPause) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{106}
+	return file_conch_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *JobPause) GetSinceUnixMs() int64 {
@@ -11337,7 +11542,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11349,7 +11554,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[107]
+	mi := &file_conch_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11362,7 +11567,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{107}
+	return file_conch_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StatusRequest) GetCell() string {
@@ -11402,7 +11607,7 @@ type Look struct {
 
 func (x *Look) Reset() {
 	*x = Look{}
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11414,7 +11619,7 @@ func (x *Look) String() string {
 func (*Look) ProtoMessage() {}
 
 func (x *Look) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[108]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11427,7 +11632,7 @@ func (x *Look) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Look.ProtoReflect.Descriptor instead.
 func (*Look) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{108}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Look) GetWhat() string {
@@ -11550,7 +11755,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11562,7 +11767,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11575,7 +11780,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -11785,7 +11990,7 @@ type CriticalZone struct {
 
 func (x *CriticalZone) Reset() {
 	*x = CriticalZone{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11797,7 +12002,7 @@ func (x *CriticalZone) String() string {
 func (*CriticalZone) ProtoMessage() {}
 
 func (x *CriticalZone) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11810,7 +12015,7 @@ func (x *CriticalZone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CriticalZone.ProtoReflect.Descriptor instead.
 func (*CriticalZone) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CriticalZone) GetZone() string {
@@ -11849,7 +12054,7 @@ type PlainText struct {
 
 func (x *PlainText) Reset() {
 	*x = PlainText{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11861,7 +12066,7 @@ func (x *PlainText) String() string {
 func (*PlainText) ProtoMessage() {}
 
 func (x *PlainText) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11874,7 +12079,7 @@ func (x *PlainText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainText.ProtoReflect.Descriptor instead.
 func (*PlainText) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PlainText) GetAcceptsClients() bool {
@@ -11945,7 +12150,7 @@ type NodeDamage struct {
 
 func (x *NodeDamage) Reset() {
 	*x = NodeDamage{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11957,7 +12162,7 @@ func (x *NodeDamage) String() string {
 func (*NodeDamage) ProtoMessage() {}
 
 func (x *NodeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11970,7 +12175,7 @@ func (x *NodeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDamage.ProtoReflect.Descriptor instead.
 func (*NodeDamage) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *NodeDamage) GetKind() string {
@@ -12057,7 +12262,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12069,7 +12274,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12082,7 +12287,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -12383,7 +12588,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12395,7 +12600,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12408,7 +12613,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -12475,7 +12680,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12487,7 +12692,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12500,7 +12705,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -12554,7 +12759,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12566,7 +12771,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12579,7 +12784,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -12603,7 +12808,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12615,7 +12820,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12628,7 +12833,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *NodeHash) GetName() string {
@@ -12683,7 +12888,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12695,7 +12900,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12708,7 +12913,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -12735,7 +12940,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12747,7 +12952,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12760,7 +12965,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -12786,7 +12991,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12798,7 +13003,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12811,7 +13016,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -12835,7 +13040,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12847,7 +13052,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12860,7 +13065,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -12915,7 +13120,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12927,7 +13132,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12940,7 +13145,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -12969,7 +13174,7 @@ type ListCellsRequest struct {
 
 func (x *ListCellsRequest) Reset() {
 	*x = ListCellsRequest{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12981,7 +13186,7 @@ func (x *ListCellsRequest) String() string {
 func (*ListCellsRequest) ProtoMessage() {}
 
 func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12994,7 +13199,7 @@ func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
 func (*ListCellsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListCellsRequest) GetCell() string {
@@ -13021,7 +13226,7 @@ type ListCellsResponse struct {
 
 func (x *ListCellsResponse) Reset() {
 	*x = ListCellsResponse{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13033,7 +13238,7 @@ func (x *ListCellsResponse) String() string {
 func (*ListCellsResponse) ProtoMessage() {}
 
 func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13046,7 +13251,7 @@ func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
 func (*ListCellsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListCellsResponse) GetCells() []*CellInfo {
@@ -13091,7 +13296,7 @@ type CellInfo struct {
 
 func (x *CellInfo) Reset() {
 	*x = CellInfo{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13103,7 +13308,7 @@ func (x *CellInfo) String() string {
 func (*CellInfo) ProtoMessage() {}
 
 func (x *CellInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13116,7 +13321,7 @@ func (x *CellInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
 func (*CellInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CellInfo) GetName() string {
@@ -13280,7 +13485,7 @@ type CellReplica struct {
 
 func (x *CellReplica) Reset() {
 	*x = CellReplica{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13292,7 +13497,7 @@ func (x *CellReplica) String() string {
 func (*CellReplica) ProtoMessage() {}
 
 func (x *CellReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13305,7 +13510,7 @@ func (x *CellReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
 func (*CellReplica) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CellReplica) GetNode() string {
@@ -13456,7 +13661,7 @@ type WriteProof struct {
 
 func (x *WriteProof) Reset() {
 	*x = WriteProof{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13468,7 +13673,7 @@ func (x *WriteProof) String() string {
 func (*WriteProof) ProtoMessage() {}
 
 func (x *WriteProof) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13481,7 +13686,7 @@ func (x *WriteProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteProof.ProtoReflect.Descriptor instead.
 func (*WriteProof) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WriteProof) GetSyncedAgeMs() uint64 {
@@ -13536,7 +13741,7 @@ type PeerContact struct {
 
 func (x *PeerContact) Reset() {
 	*x = PeerContact{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13548,7 +13753,7 @@ func (x *PeerContact) String() string {
 func (*PeerContact) ProtoMessage() {}
 
 func (x *PeerContact) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13561,7 +13766,7 @@ func (x *PeerContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerContact.ProtoReflect.Descriptor instead.
 func (*PeerContact) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PeerContact) GetNode() string {
@@ -13602,7 +13807,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13614,7 +13819,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13627,7 +13832,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -13735,7 +13940,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13747,7 +13952,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13760,7 +13965,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -13801,7 +14006,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13813,7 +14018,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13826,7 +14031,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -13852,7 +14057,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13864,7 +14069,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13877,7 +14082,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -13902,7 +14107,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13914,7 +14119,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13927,7 +14132,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -13986,7 +14191,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13998,7 +14203,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14011,7 +14216,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -14056,7 +14261,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14068,7 +14273,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14081,7 +14286,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsRole) GetName() string {
@@ -14119,7 +14324,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14131,7 +14336,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14144,7 +14349,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -14186,7 +14391,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14198,7 +14403,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14211,7 +14416,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -14256,7 +14461,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14268,7 +14473,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14281,7 +14486,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -14363,7 +14568,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14375,7 +14580,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14388,7 +14593,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -14450,7 +14655,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14462,7 +14667,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14475,7 +14680,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -14547,7 +14752,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14559,7 +14764,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14572,7 +14777,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -14601,7 +14806,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14613,7 +14818,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14626,7 +14831,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -14658,7 +14863,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14670,7 +14875,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14683,7 +14888,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -14744,7 +14949,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14756,7 +14961,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14769,7 +14974,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -14821,7 +15026,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14833,7 +15038,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14846,7 +15051,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -15024,7 +15229,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15036,7 +15241,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15049,7 +15254,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -15098,7 +15303,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15110,7 +15315,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15123,7 +15328,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -15159,7 +15364,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15171,7 +15376,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15184,7 +15389,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -15211,7 +15416,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15223,7 +15428,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15236,7 +15441,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -15262,7 +15467,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15274,7 +15479,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15287,7 +15492,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{150}
+	return file_conch_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -15310,7 +15515,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15322,7 +15527,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15335,7 +15540,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{151}
+	return file_conch_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -15370,7 +15575,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15382,7 +15587,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15395,7 +15600,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{152}
+	return file_conch_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -15421,7 +15626,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15433,7 +15638,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15446,7 +15651,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{153}
+	return file_conch_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -15471,7 +15676,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15483,7 +15688,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15496,7 +15701,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{154}
+	return file_conch_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -15552,7 +15757,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15564,7 +15769,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15577,7 +15782,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{155}
+	return file_conch_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -15622,7 +15827,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15634,7 +15839,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15647,7 +15852,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{156}
+	return file_conch_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -15732,7 +15937,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[157]
+	mi := &file_conch_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15744,7 +15949,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[157]
+	mi := &file_conch_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15757,7 +15962,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{157}
+	return file_conch_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -15891,7 +16096,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[158]
+	mi := &file_conch_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15903,7 +16108,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[158]
+	mi := &file_conch_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15916,7 +16121,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{158}
+	return file_conch_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -15973,7 +16178,7 @@ const file_conch_proto_rawDesc = "" +
 	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\x1a?\n" +
 	"\x11HolderLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8f\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x03\n" +
 	"\x0eStoppingHolder\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12<\n" +
@@ -15986,7 +16191,8 @@ const file_conch_proto_rawDesc = "" +
 	"deadlineMs\x12\"\n" +
 	"\rlast_heard_ms\x18\t \x01(\x04R\vlastHeardMs\x12\x12\n" +
 	"\x04name\x18\n" +
-	" \x01(\tR\x04name\x1a9\n" +
+	" \x01(\tR\x04name\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
@@ -16003,7 +16209,7 @@ const file_conch_proto_rawDesc = "" +
 	"\fClientFrames\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.conch.v1.RequestR\brequests\"@\n" +
 	"\fServerFrames\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xfe\x16\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.conch.v1.ResponseR\tresponses\"\xc2\x17\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0f.conch.v1.HelloH\x00R\x05hello\x12A\n" +
@@ -16061,8 +16267,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x10resize_semaphore\x18< \x01(\v2 .conch.v1.ResizeSemaphoreRequestH\x00R\x0fresizeSemaphore\x12A\n" +
 	"\frenew_handle\x18= \x01(\v2\x1c.conch.v1.RenewHandleRequestH\x00R\vrenewHandle\x12G\n" +
 	"\x0erelease_handle\x18> \x01(\v2\x1e.conch.v1.ReleaseHandleRequestH\x00R\rreleaseHandle\x126\n" +
-	"\bplan_run\x18\xa0\x01 \x01(\v2\x18.conch.v1.PlanRunRequestH\x00R\aplanRunB\x04\n" +
-	"\x02op\"\x8c\x18\n" +
+	"\bplan_run\x18\xa0\x01 \x01(\v2\x18.conch.v1.PlanRunRequestH\x00R\aplanRun\x12B\n" +
+	"\freport_death\x18\xbe\x01 \x01(\v2\x1c.conch.v1.ReportDeathRequestH\x00R\vreportDeathB\x04\n" +
+	"\x02op\"\xd1\x18\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x05error\x18\x02 \x01(\v2\x0f.conch.v1.ErrorR\x05error\x12/\n" +
@@ -16124,7 +16331,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x10resize_semaphore\x18< \x01(\v2!.conch.v1.ResizeSemaphoreResponseH\x00R\x0fresizeSemaphore\x12B\n" +
 	"\frenew_handle\x18= \x01(\v2\x1d.conch.v1.RenewHandleResponseH\x00R\vrenewHandle\x12H\n" +
 	"\x0erelease_handle\x18> \x01(\v2\x1f.conch.v1.ReleaseHandleResponseH\x00R\rreleaseHandle\x127\n" +
-	"\bplan_run\x18\xa0\x01 \x01(\v2\x19.conch.v1.PlanRunResponseH\x00R\aplanRunB\b\n" +
+	"\bplan_run\x18\xa0\x01 \x01(\v2\x19.conch.v1.PlanRunResponseH\x00R\aplanRun\x12C\n" +
+	"\freport_death\x18\xbe\x01 \x01(\v2\x1d.conch.v1.ReportDeathResponseH\x00R\vreportDeathB\b\n" +
 	"\x06result\"S\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
@@ -16192,6 +16400,12 @@ const file_conch_proto_rawDesc = "" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x17\n" +
 	"\x06reason\x18\xb4\x01 \x01(\tR\x06reason\"2\n" +
 	"\x14CloseSessionResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"X\n" +
+	"\x12ReportDeathRequest\x12\x12\n" +
+	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\fR\x05nonce\"1\n" +
+	"\x13ReportDeathResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x80\x01\n" +
 	"\x11EndSessionRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x18\n" +
@@ -16217,7 +16431,7 @@ const file_conch_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.conch.v1.EndReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xb9\x03\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xe3\x03\n" +
 	"\vSessionInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12!\n" +
@@ -16232,7 +16446,8 @@ const file_conch_proto_rawDesc = "" +
 	"\tkey_count\x18\n" +
 	" \x01(\rR\bkeyCount\x12\x14\n" +
 	"\x05owner\x18\v \x01(\tR\x05owner\x12%\n" +
-	"\x0eelection_count\x18\f \x01(\rR\relectionCount\x1a9\n" +
+	"\x0eelection_count\x18\f \x01(\rR\relectionCount\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"k\n" +
@@ -16350,7 +16565,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x13CancelClaimResponse\x12\x1f\n" +
 	"\vwas_granted\x18\x01 \x01(\bR\n" +
 	"wasGranted\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xe1\x03\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x8b\x04\n" +
 	"\n" +
 	"LockHolder\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
@@ -16368,7 +16583,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x05value\x18\v \x01(\fR\x05value\x12*\n" +
 	"\x05waits\x18\f \x03(\v2\x14.conch.v1.HolderWaitR\x05waits\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\r \x01(\x04R\texpiresMs\x1a9\n" +
+	"expires_ms\x18\r \x01(\x04R\texpiresMs\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x01\n" +
@@ -16378,7 +16594,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x03any\x18\x02 \x01(\bR\x03any\x12\"\n" +
 	"\rsince_unix_ms\x18\x03 \x01(\x03R\vsinceUnixMs\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x04R\asession\x12\x14\n" +
-	"\x05under\x18\x05 \x01(\bR\x05under\"\xf2\x02\n" +
+	"\x05under\x18\x05 \x01(\bR\x05under\"\x9c\x03\n" +
 	"\n" +
 	"LockWaiter\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
@@ -16390,10 +16606,11 @@ const file_conch_proto_rawDesc = "" +
 	"\x04mode\x18\x06 \x01(\x0e2\x0e.conch.v1.ModeR\x04mode\x12\x18\n" +
 	"\apermits\x18\a \x01(\rR\apermits\x12\x1a\n" +
 	"\bsequence\x18\b \x01(\x04R\bsequence\x12\x1a\n" +
-	"\bidentity\x18\t \x01(\tR\bidentity\x1a9\n" +
+	"\bidentity\x18\t \x01(\tR\bidentity\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf1\x03\n" +
 	"\bLockInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x0e.conch.v1.ModeR\x04mode\x12\x14\n" +
@@ -16408,7 +16625,8 @@ const file_conch_proto_rawDesc = "" +
 	"\x04last\x18\n" +
 	" \x01(\v2\x15.conch.v1.PredecessorR\x04last\x12+\n" +
 	"\x05ended\x18\v \x03(\v2\x15.conch.v1.PredecessorR\x05ended\x125\n" +
-	"\bstopping\x18\xb4\x01 \x03(\v2\x18.conch.v1.StoppingHolderR\bstopping\"j\n" +
+	"\bstopping\x18\xb4\x01 \x03(\v2\x18.conch.v1.StoppingHolderR\bstopping\x12.\n" +
+	"\x12disconnected_count\x18\xbe\x01 \x01(\rR\x11disconnectedCount\"j\n" +
 	"\x10ListLocksRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -16591,7 +16809,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x10TransferResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x125\n" +
-	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xbb\x03\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xe5\x03\n" +
 	"\tCandidate\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -16607,10 +16825,11 @@ const file_conch_proto_rawDesc = "" +
 	" \x01(\x04R\bsequence\x12\x1a\n" +
 	"\bidentity\x18\v \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +
-	"overdue_ms\x18\f \x01(\x04R\toverdueMs\x1a9\n" +
+	"overdue_ms\x18\f \x01(\x04R\toverdueMs\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x99\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x03\n" +
 	"\x06Leader\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x14\n" +
@@ -16624,10 +16843,11 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"at_most_ms\x18\n" +
 	" \x01(\x04R\batMostMs\x12\x1a\n" +
-	"\bidentity\x18\v \x01(\tR\bidentity\x1a9\n" +
+	"\bidentity\x18\v \x01(\tR\bidentity\x12(\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb1\x04\n" +
 	"\fElectionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
@@ -16647,7 +16867,8 @@ const file_conch_proto_rawDesc = "" +
 	"preempt_ms\x18\f \x01(\x04R\tpreemptMs\x12\x1d\n" +
 	"\n" +
 	"delayed_ms\x18\r \x01(\x04R\tdelayedMs\x125\n" +
-	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"n\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\x12.\n" +
+	"\x12disconnected_count\x18\xbe\x01 \x01(\rR\x11disconnectedCount\"n\n" +
 	"\x14ListElectionsRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
@@ -17436,12 +17657,13 @@ const file_conch_proto_rawDesc = "" +
 	"\rRIGHTS_QUOTAS\x10\x04\x12\x14\n" +
 	"\x10RIGHTS_PASSWORDS\x10\x05\x12\x12\n" +
 	"\x0eRIGHTS_ISSUERS\x10\x06\x12\x16\n" +
-	"\x12RIGHTS_REVOCATIONS\x10\a2\xf2\x14\n" +
+	"\x12RIGHTS_REVOCATIONS\x10\a2\xbe\x15\n" +
 	"\x05Conch\x12<\n" +
 	"\x06Stream\x12\x16.conch.v1.ClientFrames\x1a\x16.conch.v1.ServerFrames(\x010\x01\x12J\n" +
 	"\vOpenSession\x12\x1c.conch.v1.OpenSessionRequest\x1a\x1d.conch.v1.OpenSessionResponse\x12D\n" +
 	"\tKeepAlive\x12\x1a.conch.v1.KeepAliveRequest\x1a\x1b.conch.v1.KeepAliveResponse\x12M\n" +
-	"\fCloseSession\x12\x1d.conch.v1.CloseSessionRequest\x1a\x1e.conch.v1.CloseSessionResponse\x12G\n" +
+	"\fCloseSession\x12\x1d.conch.v1.CloseSessionRequest\x1a\x1e.conch.v1.CloseSessionResponse\x12J\n" +
+	"\vReportDeath\x12\x1c.conch.v1.ReportDeathRequest\x1a\x1d.conch.v1.ReportDeathResponse\x12G\n" +
 	"\n" +
 	"EndSession\x12\x1b.conch.v1.EndSessionRequest\x1a\x1c.conch.v1.EndSessionResponse\x12M\n" +
 	"\fListSessions\x12\x1d.conch.v1.ListSessionsRequest\x1a\x1e.conch.v1.ListSessionsResponse\x12J\n" +
@@ -17500,7 +17722,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 174)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -17536,495 +17758,501 @@ var file_conch_proto_goTypes = []any{
 	(*Alive)(nil),                   // 31: conch.v1.Alive
 	(*CloseSessionRequest)(nil),     // 32: conch.v1.CloseSessionRequest
 	(*CloseSessionResponse)(nil),    // 33: conch.v1.CloseSessionResponse
-	(*EndSessionRequest)(nil),       // 34: conch.v1.EndSessionRequest
-	(*EndSessionResponse)(nil),      // 35: conch.v1.EndSessionResponse
-	(*AttachSessionRequest)(nil),    // 36: conch.v1.AttachSessionRequest
-	(*AttachSessionResponse)(nil),   // 37: conch.v1.AttachSessionResponse
-	(*SessionEnded)(nil),            // 38: conch.v1.SessionEnded
-	(*SessionInfo)(nil),             // 39: conch.v1.SessionInfo
-	(*ListSessionsRequest)(nil),     // 40: conch.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),    // 41: conch.v1.ListSessionsResponse
-	(*ShowSessionRequest)(nil),      // 42: conch.v1.ShowSessionRequest
-	(*ShowSessionResponse)(nil),     // 43: conch.v1.ShowSessionResponse
-	(*ClaimItem)(nil),               // 44: conch.v1.ClaimItem
-	(*AcquireRequest)(nil),          // 45: conch.v1.AcquireRequest
-	(*Predecessor)(nil),             // 46: conch.v1.Predecessor
-	(*AcquireResponse)(nil),         // 47: conch.v1.AcquireResponse
-	(*ClaimEvent)(nil),              // 48: conch.v1.ClaimEvent
-	(*WatchContentionRequest)(nil),  // 49: conch.v1.WatchContentionRequest
-	(*Contention)(nil),              // 50: conch.v1.Contention
-	(*ReleaseRequest)(nil),          // 51: conch.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),         // 52: conch.v1.ReleaseResponse
-	(*CancelClaimRequest)(nil),      // 53: conch.v1.CancelClaimRequest
-	(*CancelClaimResponse)(nil),     // 54: conch.v1.CancelClaimResponse
-	(*LockHolder)(nil),              // 55: conch.v1.LockHolder
-	(*HolderWait)(nil),              // 56: conch.v1.HolderWait
-	(*LockWaiter)(nil),              // 57: conch.v1.LockWaiter
-	(*LockInfo)(nil),                // 58: conch.v1.LockInfo
-	(*ListLocksRequest)(nil),        // 59: conch.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),       // 60: conch.v1.ListLocksResponse
-	(*ShowLockRequest)(nil),         // 61: conch.v1.ShowLockRequest
-	(*ShowLockResponse)(nil),        // 62: conch.v1.ShowLockResponse
-	(*LockHistoryRequest)(nil),      // 63: conch.v1.LockHistoryRequest
-	(*LockTenure)(nil),              // 64: conch.v1.LockTenure
-	(*LockHistoryResponse)(nil),     // 65: conch.v1.LockHistoryResponse
-	(*BreakLockRequest)(nil),        // 66: conch.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),       // 67: conch.v1.BreakLockResponse
-	(*CheckTokenRequest)(nil),       // 68: conch.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),      // 69: conch.v1.CheckTokenResponse
-	(*ResizeSemaphoreRequest)(nil),  // 70: conch.v1.ResizeSemaphoreRequest
-	(*ResizeSemaphoreResponse)(nil), // 71: conch.v1.ResizeSemaphoreResponse
-	(*LockHandle)(nil),              // 72: conch.v1.LockHandle
-	(*RenewHandleRequest)(nil),      // 73: conch.v1.RenewHandleRequest
-	(*RenewHandleResponse)(nil),     // 74: conch.v1.RenewHandleResponse
-	(*ReleaseHandleRequest)(nil),    // 75: conch.v1.ReleaseHandleRequest
-	(*ReleaseHandleResponse)(nil),   // 76: conch.v1.ReleaseHandleResponse
-	(*CampaignRequest)(nil),         // 77: conch.v1.CampaignRequest
-	(*CampaignResponse)(nil),        // 78: conch.v1.CampaignResponse
-	(*ProclaimRequest)(nil),         // 79: conch.v1.ProclaimRequest
-	(*ProclaimResponse)(nil),        // 80: conch.v1.ProclaimResponse
-	(*ResignRequest)(nil),           // 81: conch.v1.ResignRequest
-	(*ResignResponse)(nil),          // 82: conch.v1.ResignResponse
-	(*TransferRequest)(nil),         // 83: conch.v1.TransferRequest
-	(*TransferResponse)(nil),        // 84: conch.v1.TransferResponse
-	(*Candidate)(nil),               // 85: conch.v1.Candidate
-	(*Leader)(nil),                  // 86: conch.v1.Leader
-	(*ElectionInfo)(nil),            // 87: conch.v1.ElectionInfo
-	(*ListElectionsRequest)(nil),    // 88: conch.v1.ListElectionsRequest
-	(*ListElectionsResponse)(nil),   // 89: conch.v1.ListElectionsResponse
-	(*ShowElectionRequest)(nil),     // 90: conch.v1.ShowElectionRequest
-	(*ShowElectionResponse)(nil),    // 91: conch.v1.ShowElectionResponse
-	(*ElectionHistoryRequest)(nil),  // 92: conch.v1.ElectionHistoryRequest
-	(*LeaderTenure)(nil),            // 93: conch.v1.LeaderTenure
-	(*ElectionHistoryResponse)(nil), // 94: conch.v1.ElectionHistoryResponse
-	(*KeyValue)(nil),                // 95: conch.v1.KeyValue
-	(*RangeRequest)(nil),            // 96: conch.v1.RangeRequest
-	(*RangeResponse)(nil),           // 97: conch.v1.RangeResponse
-	(*CellClock)(nil),               // 98: conch.v1.CellClock
-	(*PutOp)(nil),                   // 99: conch.v1.PutOp
-	(*DeleteOp)(nil),                // 100: conch.v1.DeleteOp
-	(*Compare)(nil),                 // 101: conch.v1.Compare
-	(*Op)(nil),                      // 102: conch.v1.Op
-	(*TxnRequest)(nil),              // 103: conch.v1.TxnRequest
-	(*JobAudit)(nil),                // 104: conch.v1.JobAudit
-	(*SessionRenewal)(nil),          // 105: conch.v1.SessionRenewal
-	(*TxnUnlock)(nil),               // 106: conch.v1.TxnUnlock
-	(*PutResult)(nil),               // 107: conch.v1.PutResult
-	(*DeleteResult)(nil),            // 108: conch.v1.DeleteResult
-	(*OpResult)(nil),                // 109: conch.v1.OpResult
-	(*TxnResponse)(nil),             // 110: conch.v1.TxnResponse
-	(*CompactRequest)(nil),          // 111: conch.v1.CompactRequest
-	(*CompactResponse)(nil),         // 112: conch.v1.CompactResponse
-	(*WatchRequest)(nil),            // 113: conch.v1.WatchRequest
-	(*CancelWatchRequest)(nil),      // 114: conch.v1.CancelWatchRequest
-	(*WatchEvent)(nil),              // 115: conch.v1.WatchEvent
-	(*WatchResponse)(nil),           // 116: conch.v1.WatchResponse
-	(*PlanRunRequest)(nil),          // 117: conch.v1.PlanRunRequest
-	(*PlanRunResponse)(nil),         // 118: conch.v1.PlanRunResponse
-	(*JobRun)(nil),                  // 119: conch.v1.JobRun
-	(*JobPause)(nil),                // 120: conch.v1.JobPause
-	(*StatusRequest)(nil),           // 121: conch.v1.StatusRequest
-	(*Look)(nil),                    // 122: conch.v1.Look
-	(*NodeStatus)(nil),              // 123: conch.v1.NodeStatus
-	(*CriticalZone)(nil),            // 124: conch.v1.CriticalZone
-	(*PlainText)(nil),               // 125: conch.v1.PlainText
-	(*NodeDamage)(nil),              // 126: conch.v1.NodeDamage
-	(*StatusResponse)(nil),          // 127: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 128: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 129: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 130: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 131: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 132: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 133: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 134: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 135: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 136: conch.v1.ChangeMemberResponse
-	(*ListCellsRequest)(nil),        // 137: conch.v1.ListCellsRequest
-	(*ListCellsResponse)(nil),       // 138: conch.v1.ListCellsResponse
-	(*CellInfo)(nil),                // 139: conch.v1.CellInfo
-	(*CellReplica)(nil),             // 140: conch.v1.CellReplica
-	(*WriteProof)(nil),              // 141: conch.v1.WriteProof
-	(*PeerContact)(nil),             // 142: conch.v1.PeerContact
-	(*ChangeCellRequest)(nil),       // 143: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 144: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 145: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 146: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 147: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 148: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 149: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 150: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 151: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 152: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 153: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 154: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 155: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 156: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 157: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 158: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 159: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 160: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 161: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 162: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 163: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 164: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 165: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 166: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 167: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 168: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 169: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 170: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 171: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 172: conch.v1.AuditResponse
-	nil,                             // 173: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 174: conch.v1.StoppingHolder.LabelsEntry
-	nil,                             // 175: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 176: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 177: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 178: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 179: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 180: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 181: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 182: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 183: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 184: conch.v1.Candidate.LabelsEntry
-	nil,                             // 185: conch.v1.Leader.LabelsEntry
-	nil,                             // 186: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 187: conch.v1.SessionRenewal.LabelsEntry
+	(*ReportDeathRequest)(nil),      // 34: conch.v1.ReportDeathRequest
+	(*ReportDeathResponse)(nil),     // 35: conch.v1.ReportDeathResponse
+	(*EndSessionRequest)(nil),       // 36: conch.v1.EndSessionRequest
+	(*EndSessionResponse)(nil),      // 37: conch.v1.EndSessionResponse
+	(*AttachSessionRequest)(nil),    // 38: conch.v1.AttachSessionRequest
+	(*AttachSessionResponse)(nil),   // 39: conch.v1.AttachSessionResponse
+	(*SessionEnded)(nil),            // 40: conch.v1.SessionEnded
+	(*SessionInfo)(nil),             // 41: conch.v1.SessionInfo
+	(*ListSessionsRequest)(nil),     // 42: conch.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),    // 43: conch.v1.ListSessionsResponse
+	(*ShowSessionRequest)(nil),      // 44: conch.v1.ShowSessionRequest
+	(*ShowSessionResponse)(nil),     // 45: conch.v1.ShowSessionResponse
+	(*ClaimItem)(nil),               // 46: conch.v1.ClaimItem
+	(*AcquireRequest)(nil),          // 47: conch.v1.AcquireRequest
+	(*Predecessor)(nil),             // 48: conch.v1.Predecessor
+	(*AcquireResponse)(nil),         // 49: conch.v1.AcquireResponse
+	(*ClaimEvent)(nil),              // 50: conch.v1.ClaimEvent
+	(*WatchContentionRequest)(nil),  // 51: conch.v1.WatchContentionRequest
+	(*Contention)(nil),              // 52: conch.v1.Contention
+	(*ReleaseRequest)(nil),          // 53: conch.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),         // 54: conch.v1.ReleaseResponse
+	(*CancelClaimRequest)(nil),      // 55: conch.v1.CancelClaimRequest
+	(*CancelClaimResponse)(nil),     // 56: conch.v1.CancelClaimResponse
+	(*LockHolder)(nil),              // 57: conch.v1.LockHolder
+	(*HolderWait)(nil),              // 58: conch.v1.HolderWait
+	(*LockWaiter)(nil),              // 59: conch.v1.LockWaiter
+	(*LockInfo)(nil),                // 60: conch.v1.LockInfo
+	(*ListLocksRequest)(nil),        // 61: conch.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),       // 62: conch.v1.ListLocksResponse
+	(*ShowLockRequest)(nil),         // 63: conch.v1.ShowLockRequest
+	(*ShowLockResponse)(nil),        // 64: conch.v1.ShowLockResponse
+	(*LockHistoryRequest)(nil),      // 65: conch.v1.LockHistoryRequest
+	(*LockTenure)(nil),              // 66: conch.v1.LockTenure
+	(*LockHistoryResponse)(nil),     // 67: conch.v1.LockHistoryResponse
+	(*BreakLockRequest)(nil),        // 68: conch.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),       // 69: conch.v1.BreakLockResponse
+	(*CheckTokenRequest)(nil),       // 70: conch.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),      // 71: conch.v1.CheckTokenResponse
+	(*ResizeSemaphoreRequest)(nil),  // 72: conch.v1.ResizeSemaphoreRequest
+	(*ResizeSemaphoreResponse)(nil), // 73: conch.v1.ResizeSemaphoreResponse
+	(*LockHandle)(nil),              // 74: conch.v1.LockHandle
+	(*RenewHandleRequest)(nil),      // 75: conch.v1.RenewHandleRequest
+	(*RenewHandleResponse)(nil),     // 76: conch.v1.RenewHandleResponse
+	(*ReleaseHandleRequest)(nil),    // 77: conch.v1.ReleaseHandleRequest
+	(*ReleaseHandleResponse)(nil),   // 78: conch.v1.ReleaseHandleResponse
+	(*CampaignRequest)(nil),         // 79: conch.v1.CampaignRequest
+	(*CampaignResponse)(nil),        // 80: conch.v1.CampaignResponse
+	(*ProclaimRequest)(nil),         // 81: conch.v1.ProclaimRequest
+	(*ProclaimResponse)(nil),        // 82: conch.v1.ProclaimResponse
+	(*ResignRequest)(nil),           // 83: conch.v1.ResignRequest
+	(*ResignResponse)(nil),          // 84: conch.v1.ResignResponse
+	(*TransferRequest)(nil),         // 85: conch.v1.TransferRequest
+	(*TransferResponse)(nil),        // 86: conch.v1.TransferResponse
+	(*Candidate)(nil),               // 87: conch.v1.Candidate
+	(*Leader)(nil),                  // 88: conch.v1.Leader
+	(*ElectionInfo)(nil),            // 89: conch.v1.ElectionInfo
+	(*ListElectionsRequest)(nil),    // 90: conch.v1.ListElectionsRequest
+	(*ListElectionsResponse)(nil),   // 91: conch.v1.ListElectionsResponse
+	(*ShowElectionRequest)(nil),     // 92: conch.v1.ShowElectionRequest
+	(*ShowElectionResponse)(nil),    // 93: conch.v1.ShowElectionResponse
+	(*ElectionHistoryRequest)(nil),  // 94: conch.v1.ElectionHistoryRequest
+	(*LeaderTenure)(nil),            // 95: conch.v1.LeaderTenure
+	(*ElectionHistoryResponse)(nil), // 96: conch.v1.ElectionHistoryResponse
+	(*KeyValue)(nil),                // 97: conch.v1.KeyValue
+	(*RangeRequest)(nil),            // 98: conch.v1.RangeRequest
+	(*RangeResponse)(nil),           // 99: conch.v1.RangeResponse
+	(*CellClock)(nil),               // 100: conch.v1.CellClock
+	(*PutOp)(nil),                   // 101: conch.v1.PutOp
+	(*DeleteOp)(nil),                // 102: conch.v1.DeleteOp
+	(*Compare)(nil),                 // 103: conch.v1.Compare
+	(*Op)(nil),                      // 104: conch.v1.Op
+	(*TxnRequest)(nil),              // 105: conch.v1.TxnRequest
+	(*JobAudit)(nil),                // 106: conch.v1.JobAudit
+	(*SessionRenewal)(nil),          // 107: conch.v1.SessionRenewal
+	(*TxnUnlock)(nil),               // 108: conch.v1.TxnUnlock
+	(*PutResult)(nil),               // 109: conch.v1.PutResult
+	(*DeleteResult)(nil),            // 110: conch.v1.DeleteResult
+	(*OpResult)(nil),                // 111: conch.v1.OpResult
+	(*TxnResponse)(nil),             // 112: conch.v1.TxnResponse
+	(*CompactRequest)(nil),          // 113: conch.v1.CompactRequest
+	(*CompactResponse)(nil),         // 114: conch.v1.CompactResponse
+	(*WatchRequest)(nil),            // 115: conch.v1.WatchRequest
+	(*CancelWatchRequest)(nil),      // 116: conch.v1.CancelWatchRequest
+	(*WatchEvent)(nil),              // 117: conch.v1.WatchEvent
+	(*WatchResponse)(nil),           // 118: conch.v1.WatchResponse
+	(*PlanRunRequest)(nil),          // 119: conch.v1.PlanRunRequest
+	(*PlanRunResponse)(nil),         // 120: conch.v1.PlanRunResponse
+	(*JobRun)(nil),                  // 121: conch.v1.JobRun
+	(*JobPause)(nil),                // 122: conch.v1.JobPause
+	(*StatusRequest)(nil),           // 123: conch.v1.StatusRequest
+	(*Look)(nil),                    // 124: conch.v1.Look
+	(*NodeStatus)(nil),              // 125: conch.v1.NodeStatus
+	(*CriticalZone)(nil),            // 126: conch.v1.CriticalZone
+	(*PlainText)(nil),               // 127: conch.v1.PlainText
+	(*NodeDamage)(nil),              // 128: conch.v1.NodeDamage
+	(*StatusResponse)(nil),          // 129: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 130: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 131: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 132: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 133: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 134: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 135: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 136: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 137: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 138: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 139: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 140: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 141: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 142: conch.v1.CellReplica
+	(*WriteProof)(nil),              // 143: conch.v1.WriteProof
+	(*PeerContact)(nil),             // 144: conch.v1.PeerContact
+	(*ChangeCellRequest)(nil),       // 145: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 146: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 147: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 148: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 149: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 150: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 151: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 152: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 153: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 154: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 155: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 156: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 157: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 158: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 159: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 160: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 161: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 162: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 163: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 164: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 165: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 166: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 167: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 168: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 169: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 170: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 171: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 172: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 173: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 174: conch.v1.AuditResponse
+	nil,                             // 175: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 176: conch.v1.StoppingHolder.LabelsEntry
+	nil,                             // 177: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 178: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 179: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 180: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 181: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 182: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 183: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 184: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 185: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 186: conch.v1.Candidate.LabelsEntry
+	nil,                             // 187: conch.v1.Leader.LabelsEntry
+	nil,                             // 188: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 189: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	173, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	175, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
 	16,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
 	15,  // 4: conch.v1.Error.stopping:type_name -> conch.v1.StoppingHolder
-	174, // 5: conch.v1.StoppingHolder.labels:type_name -> conch.v1.StoppingHolder.LabelsEntry
+	176, // 5: conch.v1.StoppingHolder.labels:type_name -> conch.v1.StoppingHolder.LabelsEntry
 	3,   // 6: conch.v1.StoppingHolder.mode:type_name -> conch.v1.Mode
-	175, // 7: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	177, // 7: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
 	19,  // 8: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
 	20,  // 9: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
 	21,  // 10: conch.v1.Request.hello:type_name -> conch.v1.Hello
 	26,  // 11: conch.v1.Request.open_session:type_name -> conch.v1.OpenSessionRequest
 	28,  // 12: conch.v1.Request.keep_alive:type_name -> conch.v1.KeepAliveRequest
 	32,  // 13: conch.v1.Request.close_session:type_name -> conch.v1.CloseSessionRequest
-	34,  // 14: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
-	36,  // 15: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
-	40,  // 16: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
-	42,  // 17: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
-	45,  // 18: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
-	51,  // 19: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
-	53,  // 20: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
-	59,  // 21: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
-	61,  // 22: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
-	63,  // 23: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
-	66,  // 24: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
-	68,  // 25: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
-	96,  // 26: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
-	103, // 27: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
-	111, // 28: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
-	113, // 29: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
-	114, // 30: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
-	121, // 31: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	130, // 32: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	133, // 33: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
-	77,  // 34: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
-	79,  // 35: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
-	81,  // 36: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
-	83,  // 37: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
-	88,  // 38: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
-	90,  // 39: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
-	92,  // 40: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	135, // 41: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	128, // 42: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
-	49,  // 43: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	146, // 44: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	160, // 45: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	163, // 46: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	167, // 47: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	165, // 48: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	170, // 49: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	36,  // 14: conch.v1.Request.end_session:type_name -> conch.v1.EndSessionRequest
+	38,  // 15: conch.v1.Request.attach_session:type_name -> conch.v1.AttachSessionRequest
+	42,  // 16: conch.v1.Request.list_sessions:type_name -> conch.v1.ListSessionsRequest
+	44,  // 17: conch.v1.Request.show_session:type_name -> conch.v1.ShowSessionRequest
+	47,  // 18: conch.v1.Request.acquire:type_name -> conch.v1.AcquireRequest
+	53,  // 19: conch.v1.Request.release:type_name -> conch.v1.ReleaseRequest
+	55,  // 20: conch.v1.Request.cancel_claim:type_name -> conch.v1.CancelClaimRequest
+	61,  // 21: conch.v1.Request.list_locks:type_name -> conch.v1.ListLocksRequest
+	63,  // 22: conch.v1.Request.show_lock:type_name -> conch.v1.ShowLockRequest
+	65,  // 23: conch.v1.Request.lock_history:type_name -> conch.v1.LockHistoryRequest
+	68,  // 24: conch.v1.Request.break_lock:type_name -> conch.v1.BreakLockRequest
+	70,  // 25: conch.v1.Request.check_token:type_name -> conch.v1.CheckTokenRequest
+	98,  // 26: conch.v1.Request.range:type_name -> conch.v1.RangeRequest
+	105, // 27: conch.v1.Request.txn:type_name -> conch.v1.TxnRequest
+	113, // 28: conch.v1.Request.compact:type_name -> conch.v1.CompactRequest
+	115, // 29: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
+	116, // 30: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
+	123, // 31: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
+	132, // 32: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	135, // 33: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	79,  // 34: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
+	81,  // 35: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
+	83,  // 36: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
+	85,  // 37: conch.v1.Request.transfer:type_name -> conch.v1.TransferRequest
+	90,  // 38: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
+	92,  // 39: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
+	94,  // 40: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
+	137, // 41: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	130, // 42: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	51,  // 43: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
+	148, // 44: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	162, // 45: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	165, // 46: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	169, // 47: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	167, // 48: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	172, // 49: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
 	23,  // 50: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	137, // 51: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	143, // 52: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
-	70,  // 53: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
-	73,  // 54: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
-	75,  // 55: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
-	117, // 56: conch.v1.Request.plan_run:type_name -> conch.v1.PlanRunRequest
-	14,  // 57: conch.v1.Response.error:type_name -> conch.v1.Error
-	22,  // 58: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
-	27,  // 59: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
-	31,  // 60: conch.v1.Response.alive:type_name -> conch.v1.Alive
-	33,  // 61: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
-	35,  // 62: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
-	37,  // 63: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
-	41,  // 64: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
-	43,  // 65: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
-	47,  // 66: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
-	52,  // 67: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
-	54,  // 68: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
-	60,  // 69: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
-	62,  // 70: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
-	65,  // 71: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
-	67,  // 72: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
-	69,  // 73: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
-	97,  // 74: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
-	110, // 75: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
-	112, // 76: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
-	116, // 77: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	127, // 78: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	132, // 79: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	134, // 80: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
-	48,  // 81: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
-	38,  // 82: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
-	25,  // 83: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
-	78,  // 84: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
-	80,  // 85: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
-	82,  // 86: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
-	84,  // 87: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
-	89,  // 88: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
-	91,  // 89: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
-	94,  // 90: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	136, // 91: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	129, // 92: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
-	50,  // 93: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	147, // 94: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	161, // 95: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	164, // 96: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	169, // 97: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	166, // 98: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	172, // 99: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
-	24,  // 100: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	138, // 101: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	145, // 102: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
-	71,  // 103: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
-	74,  // 104: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
-	76,  // 105: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
-	118, // 106: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
-	25,  // 107: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	176, // 108: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
-	45,  // 109: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
-	77,  // 110: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
-	47,  // 111: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
-	78,  // 112: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
-	14,  // 113: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
-	29,  // 114: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
-	29,  // 115: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
-	29,  // 116: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
-	15,  // 117: conch.v1.EndSessionResponse.stopping:type_name -> conch.v1.StoppingHolder
-	47,  // 118: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
-	78,  // 119: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
-	48,  // 120: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
-	2,   // 121: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	177, // 122: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
-	39,  // 123: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
-	39,  // 124: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
-	3,   // 125: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
-	44,  // 126: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	178, // 127: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
-	2,   // 128: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
-	4,   // 129: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
-	46,  // 130: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
-	47,  // 131: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
-	14,  // 132: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
-	78,  // 133: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	179, // 134: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	180, // 135: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
-	56,  // 136: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	181, // 137: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
-	3,   // 138: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
-	3,   // 139: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
-	55,  // 140: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
-	57,  // 141: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
-	46,  // 142: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
-	46,  // 143: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
-	15,  // 144: conch.v1.LockInfo.stopping:type_name -> conch.v1.StoppingHolder
-	58,  // 145: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
-	58,  // 146: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	182, // 147: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
-	2,   // 148: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
-	64,  // 149: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
-	15,  // 150: conch.v1.BreakLockResponse.stopping:type_name -> conch.v1.StoppingHolder
-	72,  // 151: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
-	72,  // 152: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	183, // 153: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
-	4,   // 154: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
-	46,  // 155: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	15,  // 156: conch.v1.ResignResponse.stopping:type_name -> conch.v1.StoppingHolder
-	15,  // 157: conch.v1.TransferResponse.stopping:type_name -> conch.v1.StoppingHolder
-	184, // 158: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	185, // 159: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
-	86,  // 160: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
-	85,  // 161: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
-	46,  // 162: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
-	46,  // 163: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
-	15,  // 164: conch.v1.ElectionInfo.stopping:type_name -> conch.v1.StoppingHolder
-	87,  // 165: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
-	87,  // 166: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	186, // 167: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
-	2,   // 168: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
-	93,  // 169: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
-	5,   // 170: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
-	6,   // 171: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
-	95,  // 172: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
-	98,  // 173: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
-	11,  // 174: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
-	12,  // 175: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
-	96,  // 176: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
-	99,  // 177: conch.v1.Op.put:type_name -> conch.v1.PutOp
-	100, // 178: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
-	103, // 179: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
-	101, // 180: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
-	102, // 181: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
-	102, // 182: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
-	106, // 183: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
-	105, // 184: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
-	104, // 185: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	187, // 186: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
-	95,  // 187: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
-	95,  // 188: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
-	97,  // 189: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
-	107, // 190: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
-	108, // 191: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
-	110, // 192: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
-	109, // 193: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
-	5,   // 194: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
-	95,  // 195: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
-	95,  // 196: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
-	115, // 197: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
-	13,  // 198: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
-	119, // 199: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
-	120, // 200: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
-	126, // 201: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
-	125, // 202: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
-	123, // 203: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
-	9,   // 204: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	158, // 205: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	152, // 206: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
-	122, // 207: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
-	122, // 208: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	124, // 209: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
-	122, // 210: conch.v1.StatusResponse.config_warnings:type_name -> conch.v1.Look
-	131, // 211: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 212: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	139, // 213: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	127, // 214: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
-	9,   // 215: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	140, // 216: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 217: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	141, // 218: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
-	142, // 219: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
-	8,   // 220: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	152, // 221: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	144, // 222: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 223: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	148, // 224: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	157, // 225: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	157, // 226: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	157, // 227: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 228: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	149, // 229: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	150, // 230: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	151, // 231: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	152, // 232: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	158, // 233: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	153, // 234: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	156, // 235: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	154, // 236: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	155, // 237: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 238: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	159, // 239: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	159, // 240: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	162, // 241: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	168, // 242: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	171, // 243: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	17,  // 244: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	26,  // 245: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	28,  // 246: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	32,  // 247: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	34,  // 248: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	40,  // 249: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	42,  // 250: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	45,  // 251: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	51,  // 252: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	53,  // 253: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	59,  // 254: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	61,  // 255: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	63,  // 256: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	66,  // 257: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	68,  // 258: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	77,  // 259: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	79,  // 260: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	81,  // 261: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	83,  // 262: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	88,  // 263: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	90,  // 264: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	92,  // 265: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	96,  // 266: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	103, // 267: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	111, // 268: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	121, // 269: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	130, // 270: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	133, // 271: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	128, // 272: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	135, // 273: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	137, // 274: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	143, // 275: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	146, // 276: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	160, // 277: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	163, // 278: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	167, // 279: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	165, // 280: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	170, // 281: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	70,  // 282: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	73,  // 283: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	75,  // 284: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	117, // 285: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
-	18,  // 286: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	27,  // 287: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	30,  // 288: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	33,  // 289: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	35,  // 290: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	41,  // 291: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	43,  // 292: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	47,  // 293: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	52,  // 294: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	54,  // 295: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	60,  // 296: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	62,  // 297: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	65,  // 298: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	67,  // 299: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	69,  // 300: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	78,  // 301: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	80,  // 302: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	82,  // 303: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	84,  // 304: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	89,  // 305: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	91,  // 306: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	94,  // 307: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	97,  // 308: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	110, // 309: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	112, // 310: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	127, // 311: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	132, // 312: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	134, // 313: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	129, // 314: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	136, // 315: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	138, // 316: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	145, // 317: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	147, // 318: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	161, // 319: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	164, // 320: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	169, // 321: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	166, // 322: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	172, // 323: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	71,  // 324: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	74,  // 325: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	76,  // 326: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	118, // 327: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
-	286, // [286:328] is the sub-list for method output_type
-	244, // [244:286] is the sub-list for method input_type
-	244, // [244:244] is the sub-list for extension type_name
-	244, // [244:244] is the sub-list for extension extendee
-	0,   // [0:244] is the sub-list for field type_name
+	139, // 51: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	145, // 52: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	72,  // 53: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
+	75,  // 54: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
+	77,  // 55: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
+	119, // 56: conch.v1.Request.plan_run:type_name -> conch.v1.PlanRunRequest
+	34,  // 57: conch.v1.Request.report_death:type_name -> conch.v1.ReportDeathRequest
+	14,  // 58: conch.v1.Response.error:type_name -> conch.v1.Error
+	22,  // 59: conch.v1.Response.hello:type_name -> conch.v1.HelloResponse
+	27,  // 60: conch.v1.Response.open_session:type_name -> conch.v1.OpenSessionResponse
+	31,  // 61: conch.v1.Response.alive:type_name -> conch.v1.Alive
+	33,  // 62: conch.v1.Response.close_session:type_name -> conch.v1.CloseSessionResponse
+	37,  // 63: conch.v1.Response.end_session:type_name -> conch.v1.EndSessionResponse
+	39,  // 64: conch.v1.Response.attach_session:type_name -> conch.v1.AttachSessionResponse
+	43,  // 65: conch.v1.Response.list_sessions:type_name -> conch.v1.ListSessionsResponse
+	45,  // 66: conch.v1.Response.show_session:type_name -> conch.v1.ShowSessionResponse
+	49,  // 67: conch.v1.Response.acquire:type_name -> conch.v1.AcquireResponse
+	54,  // 68: conch.v1.Response.release:type_name -> conch.v1.ReleaseResponse
+	56,  // 69: conch.v1.Response.cancel_claim:type_name -> conch.v1.CancelClaimResponse
+	62,  // 70: conch.v1.Response.list_locks:type_name -> conch.v1.ListLocksResponse
+	64,  // 71: conch.v1.Response.show_lock:type_name -> conch.v1.ShowLockResponse
+	67,  // 72: conch.v1.Response.lock_history:type_name -> conch.v1.LockHistoryResponse
+	69,  // 73: conch.v1.Response.break_lock:type_name -> conch.v1.BreakLockResponse
+	71,  // 74: conch.v1.Response.check_token:type_name -> conch.v1.CheckTokenResponse
+	99,  // 75: conch.v1.Response.range:type_name -> conch.v1.RangeResponse
+	112, // 76: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
+	114, // 77: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
+	118, // 78: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
+	129, // 79: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	134, // 80: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	136, // 81: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	50,  // 82: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
+	40,  // 83: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
+	25,  // 84: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
+	80,  // 85: conch.v1.Response.campaign:type_name -> conch.v1.CampaignResponse
+	82,  // 86: conch.v1.Response.proclaim:type_name -> conch.v1.ProclaimResponse
+	84,  // 87: conch.v1.Response.resign:type_name -> conch.v1.ResignResponse
+	86,  // 88: conch.v1.Response.transfer:type_name -> conch.v1.TransferResponse
+	91,  // 89: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
+	93,  // 90: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
+	96,  // 91: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
+	138, // 92: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	131, // 93: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	52,  // 94: conch.v1.Response.contention:type_name -> conch.v1.Contention
+	149, // 95: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	163, // 96: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	166, // 97: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	171, // 98: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	168, // 99: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	174, // 100: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	24,  // 101: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
+	140, // 102: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	147, // 103: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	73,  // 104: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
+	76,  // 105: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
+	78,  // 106: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
+	120, // 107: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
+	35,  // 108: conch.v1.Response.report_death:type_name -> conch.v1.ReportDeathResponse
+	25,  // 109: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
+	178, // 110: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	47,  // 111: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
+	79,  // 112: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
+	49,  // 113: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
+	80,  // 114: conch.v1.OpenSessionResponse.campaign:type_name -> conch.v1.CampaignResponse
+	14,  // 115: conch.v1.OpenSessionResponse.claim_error:type_name -> conch.v1.Error
+	29,  // 116: conch.v1.KeepAliveRequest.sessions:type_name -> conch.v1.KeepAlive
+	29,  // 117: conch.v1.KeepAliveResponse.alive:type_name -> conch.v1.KeepAlive
+	29,  // 118: conch.v1.Alive.sessions:type_name -> conch.v1.KeepAlive
+	15,  // 119: conch.v1.EndSessionResponse.stopping:type_name -> conch.v1.StoppingHolder
+	49,  // 120: conch.v1.AttachSessionResponse.claims:type_name -> conch.v1.AcquireResponse
+	80,  // 121: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
+	50,  // 122: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
+	2,   // 123: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
+	179, // 124: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	41,  // 125: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
+	41,  // 126: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
+	3,   // 127: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
+	46,  // 128: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
+	180, // 129: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	2,   // 130: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
+	4,   // 131: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
+	48,  // 132: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
+	49,  // 133: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
+	14,  // 134: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
+	80,  // 135: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
+	181, // 136: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	182, // 137: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	58,  // 138: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
+	183, // 139: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	3,   // 140: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
+	3,   // 141: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
+	57,  // 142: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
+	59,  // 143: conch.v1.LockInfo.waiters:type_name -> conch.v1.LockWaiter
+	48,  // 144: conch.v1.LockInfo.last:type_name -> conch.v1.Predecessor
+	48,  // 145: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
+	15,  // 146: conch.v1.LockInfo.stopping:type_name -> conch.v1.StoppingHolder
+	60,  // 147: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
+	60,  // 148: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
+	184, // 149: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	2,   // 150: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
+	66,  // 151: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
+	15,  // 152: conch.v1.BreakLockResponse.stopping:type_name -> conch.v1.StoppingHolder
+	74,  // 153: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
+	74,  // 154: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
+	185, // 155: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	4,   // 156: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
+	48,  // 157: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
+	15,  // 158: conch.v1.ResignResponse.stopping:type_name -> conch.v1.StoppingHolder
+	15,  // 159: conch.v1.TransferResponse.stopping:type_name -> conch.v1.StoppingHolder
+	186, // 160: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	187, // 161: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	88,  // 162: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
+	87,  // 163: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
+	48,  // 164: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
+	48,  // 165: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
+	15,  // 166: conch.v1.ElectionInfo.stopping:type_name -> conch.v1.StoppingHolder
+	89,  // 167: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
+	89,  // 168: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
+	188, // 169: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	2,   // 170: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
+	95,  // 171: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
+	5,   // 172: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
+	6,   // 173: conch.v1.RangeRequest.order:type_name -> conch.v1.Order
+	97,  // 174: conch.v1.RangeResponse.kvs:type_name -> conch.v1.KeyValue
+	100, // 175: conch.v1.RangeResponse.clock:type_name -> conch.v1.CellClock
+	11,  // 176: conch.v1.Compare.target:type_name -> conch.v1.Compare.Target
+	12,  // 177: conch.v1.Compare.result:type_name -> conch.v1.Compare.Result
+	98,  // 178: conch.v1.Op.range:type_name -> conch.v1.RangeRequest
+	101, // 179: conch.v1.Op.put:type_name -> conch.v1.PutOp
+	102, // 180: conch.v1.Op.delete:type_name -> conch.v1.DeleteOp
+	105, // 181: conch.v1.Op.txn:type_name -> conch.v1.TxnRequest
+	103, // 182: conch.v1.TxnRequest.compares:type_name -> conch.v1.Compare
+	104, // 183: conch.v1.TxnRequest.success:type_name -> conch.v1.Op
+	104, // 184: conch.v1.TxnRequest.failure:type_name -> conch.v1.Op
+	108, // 185: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
+	107, // 186: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
+	106, // 187: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
+	189, // 188: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	97,  // 189: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
+	97,  // 190: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
+	99,  // 191: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
+	109, // 192: conch.v1.OpResult.put:type_name -> conch.v1.PutResult
+	110, // 193: conch.v1.OpResult.delete:type_name -> conch.v1.DeleteResult
+	112, // 194: conch.v1.OpResult.txn:type_name -> conch.v1.TxnResponse
+	111, // 195: conch.v1.TxnResponse.results:type_name -> conch.v1.OpResult
+	5,   // 196: conch.v1.WatchRequest.space:type_name -> conch.v1.Space
+	97,  // 197: conch.v1.WatchEvent.kv:type_name -> conch.v1.KeyValue
+	97,  // 198: conch.v1.WatchEvent.prev:type_name -> conch.v1.KeyValue
+	117, // 199: conch.v1.WatchResponse.events:type_name -> conch.v1.WatchEvent
+	13,  // 200: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
+	121, // 201: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
+	122, // 202: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
+	128, // 203: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
+	127, // 204: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
+	125, // 205: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
+	9,   // 206: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
+	160, // 207: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	154, // 208: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	124, // 209: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
+	124, // 210: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
+	126, // 211: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
+	124, // 212: conch.v1.StatusResponse.config_warnings:type_name -> conch.v1.Look
+	133, // 213: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 214: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	141, // 215: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	129, // 216: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 217: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	142, // 218: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 219: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	143, // 220: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	144, // 221: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 222: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	154, // 223: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	146, // 224: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 225: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	150, // 226: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	159, // 227: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	159, // 228: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	159, // 229: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 230: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	151, // 231: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	152, // 232: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	153, // 233: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	154, // 234: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	160, // 235: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	155, // 236: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	158, // 237: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	156, // 238: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	157, // 239: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 240: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	161, // 241: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	161, // 242: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	164, // 243: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	170, // 244: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	173, // 245: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	17,  // 246: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	26,  // 247: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	28,  // 248: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	32,  // 249: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	34,  // 250: conch.v1.Conch.ReportDeath:input_type -> conch.v1.ReportDeathRequest
+	36,  // 251: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	42,  // 252: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	44,  // 253: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	47,  // 254: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	53,  // 255: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	55,  // 256: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	61,  // 257: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	63,  // 258: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	65,  // 259: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	68,  // 260: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	70,  // 261: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	79,  // 262: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	81,  // 263: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	83,  // 264: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	85,  // 265: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	90,  // 266: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	92,  // 267: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	94,  // 268: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	98,  // 269: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	105, // 270: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	113, // 271: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	123, // 272: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	132, // 273: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	135, // 274: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	130, // 275: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	137, // 276: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	139, // 277: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	145, // 278: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	148, // 279: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	162, // 280: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	165, // 281: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	169, // 282: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	167, // 283: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	172, // 284: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	72,  // 285: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	75,  // 286: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	77,  // 287: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	119, // 288: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
+	18,  // 289: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	27,  // 290: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	30,  // 291: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	33,  // 292: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	35,  // 293: conch.v1.Conch.ReportDeath:output_type -> conch.v1.ReportDeathResponse
+	37,  // 294: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	43,  // 295: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	45,  // 296: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	49,  // 297: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	54,  // 298: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	56,  // 299: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	62,  // 300: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	64,  // 301: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	67,  // 302: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	69,  // 303: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	71,  // 304: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	80,  // 305: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	82,  // 306: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	84,  // 307: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	86,  // 308: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	91,  // 309: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	93,  // 310: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	96,  // 311: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	99,  // 312: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	112, // 313: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	114, // 314: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	129, // 315: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	134, // 316: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	136, // 317: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	131, // 318: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	138, // 319: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	140, // 320: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	147, // 321: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	149, // 322: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	163, // 323: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	166, // 324: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	171, // 325: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	168, // 326: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	174, // 327: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	73,  // 328: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	76,  // 329: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	78,  // 330: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	120, // 331: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
+	289, // [289:332] is the sub-list for method output_type
+	246, // [246:289] is the sub-list for method input_type
+	246, // [246:246] is the sub-list for extension type_name
+	246, // [246:246] is the sub-list for extension extendee
+	0,   // [0:246] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -18080,6 +18308,7 @@ func file_conch_proto_init() {
 		(*Request_RenewHandle)(nil),
 		(*Request_ReleaseHandle)(nil),
 		(*Request_PlanRun)(nil),
+		(*Request_ReportDeath)(nil),
 	}
 	file_conch_proto_msgTypes[6].OneofWrappers = []any{
 		(*Response_Hello)(nil),
@@ -18131,20 +18360,21 @@ func file_conch_proto_init() {
 		(*Response_RenewHandle)(nil),
 		(*Response_ReleaseHandle)(nil),
 		(*Response_PlanRun)(nil),
+		(*Response_ReportDeath)(nil),
 	}
-	file_conch_proto_msgTypes[88].OneofWrappers = []any{
+	file_conch_proto_msgTypes[90].OneofWrappers = []any{
 		(*Op_Range)(nil),
 		(*Op_Put)(nil),
 		(*Op_Delete)(nil),
 		(*Op_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[95].OneofWrappers = []any{
+	file_conch_proto_msgTypes[97].OneofWrappers = []any{
 		(*OpResult_Range)(nil),
 		(*OpResult_Put)(nil),
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[145].OneofWrappers = []any{
+	file_conch_proto_msgTypes[147].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -18162,7 +18392,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   174,
+			NumMessages:   176,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

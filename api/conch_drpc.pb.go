@@ -37,6 +37,7 @@ type DRPCConchClient interface {
 	OpenSession(ctx context.Context, in *OpenSessionRequest) (*OpenSessionResponse, error)
 	KeepAlive(ctx context.Context, in *KeepAliveRequest) (*KeepAliveResponse, error)
 	CloseSession(ctx context.Context, in *CloseSessionRequest) (*CloseSessionResponse, error)
+	ReportDeath(ctx context.Context, in *ReportDeathRequest) (*ReportDeathResponse, error)
 	EndSession(ctx context.Context, in *EndSessionRequest) (*EndSessionResponse, error)
 	ListSessions(ctx context.Context, in *ListSessionsRequest) (*ListSessionsResponse, error)
 	ShowSession(ctx context.Context, in *ShowSessionRequest) (*ShowSessionResponse, error)
@@ -143,6 +144,15 @@ func (c *drpcConchClient) KeepAlive(ctx context.Context, in *KeepAliveRequest) (
 func (c *drpcConchClient) CloseSession(ctx context.Context, in *CloseSessionRequest) (*CloseSessionResponse, error) {
 	out := new(CloseSessionResponse)
 	err := c.cc.Invoke(ctx, "/conch.v1.Conch/CloseSession", drpcEncoding_File_conch_proto{}, in, out)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *drpcConchClient) ReportDeath(ctx context.Context, in *ReportDeathRequest) (*ReportDeathResponse, error) {
+	out := new(ReportDeathResponse)
+	err := c.cc.Invoke(ctx, "/conch.v1.Conch/ReportDeath", drpcEncoding_File_conch_proto{}, in, out)
 	if err != nil {
 		return nil, err
 	}
@@ -460,6 +470,7 @@ type DRPCConchServer interface {
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
 	KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error)
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
+	ReportDeath(context.Context, *ReportDeathRequest) (*ReportDeathResponse, error)
 	EndSession(context.Context, *EndSessionRequest) (*EndSessionResponse, error)
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)
 	ShowSession(context.Context, *ShowSessionRequest) (*ShowSessionResponse, error)
@@ -511,6 +522,10 @@ func (s *DRPCConchUnimplementedServer) KeepAlive(context.Context, *KeepAliveRequ
 }
 
 func (s *DRPCConchUnimplementedServer) CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error) {
+	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
+}
+
+func (s *DRPCConchUnimplementedServer) ReportDeath(context.Context, *ReportDeathRequest) (*ReportDeathResponse, error) {
 	return nil, drpcerr.WithCode(errors.New("Unimplemented"), drpcerr.Unimplemented)
 }
 
@@ -652,7 +667,7 @@ func (s *DRPCConchUnimplementedServer) Audit(context.Context, *AuditRequest) (*A
 
 type DRPCConchDescription struct{}
 
-func (DRPCConchDescription) NumMethods() int { return 38 }
+func (DRPCConchDescription) NumMethods() int { return 39 }
 
 func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver, interface{}, bool) {
 	switch n {
@@ -692,6 +707,15 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 					)
 			}, DRPCConchServer.CloseSession, true
 	case 4:
+		return "/conch.v1.Conch/ReportDeath", drpcEncoding_File_conch_proto{},
+			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
+				return srv.(DRPCConchServer).
+					ReportDeath(
+						ctx,
+						in1.(*ReportDeathRequest),
+					)
+			}, DRPCConchServer.ReportDeath, true
+	case 5:
 		return "/conch.v1.Conch/EndSession", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -700,7 +724,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*EndSessionRequest),
 					)
 			}, DRPCConchServer.EndSession, true
-	case 5:
+	case 6:
 		return "/conch.v1.Conch/ListSessions", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -709,7 +733,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListSessionsRequest),
 					)
 			}, DRPCConchServer.ListSessions, true
-	case 6:
+	case 7:
 		return "/conch.v1.Conch/ShowSession", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -718,7 +742,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ShowSessionRequest),
 					)
 			}, DRPCConchServer.ShowSession, true
-	case 7:
+	case 8:
 		return "/conch.v1.Conch/Acquire", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -727,7 +751,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*AcquireRequest),
 					)
 			}, DRPCConchServer.Acquire, true
-	case 8:
+	case 9:
 		return "/conch.v1.Conch/Release", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -736,7 +760,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ReleaseRequest),
 					)
 			}, DRPCConchServer.Release, true
-	case 9:
+	case 10:
 		return "/conch.v1.Conch/CancelClaim", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -745,7 +769,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*CancelClaimRequest),
 					)
 			}, DRPCConchServer.CancelClaim, true
-	case 10:
+	case 11:
 		return "/conch.v1.Conch/ListLocks", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -754,7 +778,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListLocksRequest),
 					)
 			}, DRPCConchServer.ListLocks, true
-	case 11:
+	case 12:
 		return "/conch.v1.Conch/ShowLock", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -763,7 +787,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ShowLockRequest),
 					)
 			}, DRPCConchServer.ShowLock, true
-	case 12:
+	case 13:
 		return "/conch.v1.Conch/LockHistory", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -772,7 +796,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*LockHistoryRequest),
 					)
 			}, DRPCConchServer.LockHistory, true
-	case 13:
+	case 14:
 		return "/conch.v1.Conch/BreakLock", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -781,7 +805,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*BreakLockRequest),
 					)
 			}, DRPCConchServer.BreakLock, true
-	case 14:
+	case 15:
 		return "/conch.v1.Conch/CheckToken", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -790,7 +814,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*CheckTokenRequest),
 					)
 			}, DRPCConchServer.CheckToken, true
-	case 15:
+	case 16:
 		return "/conch.v1.Conch/Campaign", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -799,7 +823,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*CampaignRequest),
 					)
 			}, DRPCConchServer.Campaign, true
-	case 16:
+	case 17:
 		return "/conch.v1.Conch/Proclaim", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -808,7 +832,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ProclaimRequest),
 					)
 			}, DRPCConchServer.Proclaim, true
-	case 17:
+	case 18:
 		return "/conch.v1.Conch/Resign", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -817,7 +841,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ResignRequest),
 					)
 			}, DRPCConchServer.Resign, true
-	case 18:
+	case 19:
 		return "/conch.v1.Conch/Transfer", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -826,7 +850,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*TransferRequest),
 					)
 			}, DRPCConchServer.Transfer, true
-	case 19:
+	case 20:
 		return "/conch.v1.Conch/ListElections", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -835,7 +859,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListElectionsRequest),
 					)
 			}, DRPCConchServer.ListElections, true
-	case 20:
+	case 21:
 		return "/conch.v1.Conch/ShowElection", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -844,7 +868,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ShowElectionRequest),
 					)
 			}, DRPCConchServer.ShowElection, true
-	case 21:
+	case 22:
 		return "/conch.v1.Conch/ElectionHistory", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -853,7 +877,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ElectionHistoryRequest),
 					)
 			}, DRPCConchServer.ElectionHistory, true
-	case 22:
+	case 23:
 		return "/conch.v1.Conch/Range", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -862,7 +886,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*RangeRequest),
 					)
 			}, DRPCConchServer.Range, true
-	case 23:
+	case 24:
 		return "/conch.v1.Conch/Txn", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -871,7 +895,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*TxnRequest),
 					)
 			}, DRPCConchServer.Txn, true
-	case 24:
+	case 25:
 		return "/conch.v1.Conch/Compact", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -880,7 +904,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*CompactRequest),
 					)
 			}, DRPCConchServer.Compact, true
-	case 25:
+	case 26:
 		return "/conch.v1.Conch/Status", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -889,7 +913,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*StatusRequest),
 					)
 			}, DRPCConchServer.Status, true
-	case 26:
+	case 27:
 		return "/conch.v1.Conch/Hash", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -898,7 +922,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*HashRequest),
 					)
 			}, DRPCConchServer.Hash, true
-	case 27:
+	case 28:
 		return "/conch.v1.Conch/TransferLeader", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -907,7 +931,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*TransferLeaderRequest),
 					)
 			}, DRPCConchServer.TransferLeader, true
-	case 28:
+	case 29:
 		return "/conch.v1.Conch/Configure", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -916,7 +940,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ConfigureRequest),
 					)
 			}, DRPCConchServer.Configure, true
-	case 29:
+	case 30:
 		return "/conch.v1.Conch/ChangeMember", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -925,7 +949,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ChangeMemberRequest),
 					)
 			}, DRPCConchServer.ChangeMember, true
-	case 30:
+	case 31:
 		return "/conch.v1.Conch/ListCells", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -934,7 +958,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListCellsRequest),
 					)
 			}, DRPCConchServer.ListCells, true
-	case 31:
+	case 32:
 		return "/conch.v1.Conch/ChangeCell", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -943,7 +967,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ChangeCellRequest),
 					)
 			}, DRPCConchServer.ChangeCell, true
-	case 32:
+	case 33:
 		return "/conch.v1.Conch/WhoAmI", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -952,7 +976,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*WhoAmIRequest),
 					)
 			}, DRPCConchServer.WhoAmI, true
-	case 33:
+	case 34:
 		return "/conch.v1.Conch/ListRights", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -961,7 +985,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ListRightsRequest),
 					)
 			}, DRPCConchServer.ListRights, true
-	case 34:
+	case 35:
 		return "/conch.v1.Conch/ChangeRights", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -970,7 +994,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ChangeRightsRequest),
 					)
 			}, DRPCConchServer.ChangeRights, true
-	case 35:
+	case 36:
 		return "/conch.v1.Conch/ReportRefusals", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -979,7 +1003,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*ReportRefusalsRequest),
 					)
 			}, DRPCConchServer.ReportRefusals, true
-	case 36:
+	case 37:
 		return "/conch.v1.Conch/Login", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -988,7 +1012,7 @@ func (DRPCConchDescription) Method(n int) (string, drpc.Encoding, drpc.Receiver,
 						in1.(*LoginRequest),
 					)
 			}, DRPCConchServer.Login, true
-	case 37:
+	case 38:
 		return "/conch.v1.Conch/Audit", drpcEncoding_File_conch_proto{},
 			func(srv interface{}, ctx context.Context, in1, in2 interface{}) (drpc.Message, error) {
 				return srv.(DRPCConchServer).
@@ -1090,6 +1114,26 @@ func (x *drpcConch_CloseSessionStream) GetStream() drpc.Stream {
 }
 
 func (x *drpcConch_CloseSessionStream) SendAndClose(m *CloseSessionResponse) error {
+	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
+		return err
+	}
+	return x.CloseSend()
+}
+
+type DRPCConch_ReportDeathStream interface {
+	drpc.Stream
+	SendAndClose(*ReportDeathResponse) error
+}
+
+type drpcConch_ReportDeathStream struct {
+	drpc.Stream
+}
+
+func (x *drpcConch_ReportDeathStream) GetStream() drpc.Stream {
+	return x.Stream
+}
+
+func (x *drpcConch_ReportDeathStream) SendAndClose(m *ReportDeathResponse) error {
 	if err := x.MsgSend(m, drpcEncoding_File_conch_proto{}); err != nil {
 		return err
 	}

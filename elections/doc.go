@@ -32,6 +32,9 @@
 // requested priority wins, and queue order breaks ties. A candidate that would be pre-empted at the moment of its grant is
 // skipped in favour of the challenger; a minimum tenure prevents that.
 //
+// A candidate whose client has disconnected is set aside: it neither leads nor pre-empts, and is skipped as a designated successor.
+// It keeps its place for its return.
+//
 // A leader that is pre-empted or removed continues to act as leader until it finds out, like the holder of a broken lock.
 // A leader that hands over or resigns knows beforehand.
 //

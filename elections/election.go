@@ -10,12 +10,11 @@ import (
 type Election struct {
 	Name locks.Name
 
-	lock          *locks.Lock
-	term          uint64            // term of the newest leader
-	leader        *Candidate        // nil during a delay, and within the step that ends the last tenure
-	successor     locks.ClaimID     // the candidate that leads after the delay if it still waits; zero means the head of the queue
-	agingInterval sessions.Duration // shared by the leader and all waiting candidates; 0 if there are none
-	unusedTenure  locks.Tenure      // the newest tenure whose caller never acted as leader; zero if there is none
+	lock         *locks.Lock
+	term         uint64        // term of the newest leader
+	leader       *Candidate    // nil during a delay, and within the step that ends the last tenure
+	successor    locks.ClaimID // the candidate that leads after the delay if it still waits; zero means the head of the queue
+	unusedTenure locks.Tenure  // the newest tenure whose caller never acted as leader; zero if there is none
 
 	// preemptingCandidates holds the waiting candidates that asked for pre-emption, best first.
 	preemptingCandidates *sessions.Deadlines[*Candidate, *Candidate]
@@ -38,7 +37,7 @@ func (e *Election) Term() uint64 { return e.term }
 // Leader returns the leader; nil during a delay.
 func (e *Election) Leader() *Candidate { return e.leader }
 
-// Waiting returns the number of waiting candidates.
+// Waiting returns the number of waiting candidates, without the candidates that are set aside.
 func (e *Election) Waiting() int { return e.lock.Waiting() }
 
 // First is the claim of the first candidate in the queue, nil when none waits.

@@ -385,7 +385,7 @@ func (w *modelHarness) checkState() {
 			w.t.Fatalf("election %q has the term, delay and leader %s, but the model expects %s", n, got, want)
 		}
 		var queue, expected []string
-		w.table.Candidates(e, func(c *Candidate) bool {
+		w.table.Candidates(e.Name, func(c *Candidate) bool {
 			queue = append(queue, fmt.Sprint(c.ID, w.table.Position(c), c.Deadline, c.Stood, c.Terms))
 			return true
 		})

@@ -297,7 +297,7 @@ func (s *script) printElection(say func(string, ...any), n locks.Name) {
 	if at, ok := e.Preemption(); ok {
 		say("will be pre-empted at %d", at/sessions.Millisecond)
 	}
-	s.table.Candidates(e, func(c *Candidate) bool {
+	s.table.Candidates(e.Name, func(c *Candidate) bool {
 		say("%d. session %d, claim %d, priority %d, now %d",
 			s.table.Position(c), c.ID.Session, c.ID.Sequence, c.Priority, c.Effective(s.now))
 		return true

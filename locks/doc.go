@@ -29,6 +29,9 @@
 // A claim can list the grants that its caller holds while it waits. It overtakes exactly the waiters that these grants block. It
 // is rejected as a deadlock if it would close a cycle of callers that wait for each other's grants.
 //
+// The waiting claims of a disconnected client are set aside: they are not granted and block nobody, until they return to their places
+// (aside.go).
+//
 // An operator can resize a semaphore ([Table.Resize]). Holders keep their permits, and may therefore exceed a smaller capacity.
 // No grant ever does.
 //

@@ -79,6 +79,11 @@ func (c *Claim) lockDelayEnd(at Step, why EndReason) sessions.Time {
 func (c *Claim) Waive() {
 	c.flags |= handedOver
 	c.Delay = 0
+	c.DropMinHold()
+}
+
+// DropMinHold cancels the minimum hold time of a claim that is about to end. Its lock delay remains.
+func (c *Claim) DropMinHold() {
 	if c.Hold != nil {
 		c.Hold.Min = 0
 	}

@@ -37,6 +37,8 @@ type HolderSession struct {
 	Nonce    sessions.Nonce
 	Heard    sessions.Time // when the session was last renewed
 	Deadline sessions.Time // until when the holder may believe in its grant
+
+	DisconnectedAt sessions.Time // as in [sessions.Session]
 }
 
 // Until returns when the grant gives up its place without a confirmation.
@@ -262,14 +264,23 @@ func (s HolderSession) Append(b []byte) []byte {
 	b = record.AppendString(b, s.Owner)
 	b = record.AppendString(b, s.Nonce[:])
 	b = record.AppendInt(b, s.Heard)
-	return record.AppendInt(b, s.Deadline)
+	b = record.AppendInt(b, s.Deadline)
+	return record.AppendBlock(b, sessions.AppendDisconnected(nil, s.DisconnectedAt))
 }
 
-// ReadHolderSession decodes the output of [HolderSession.Append].
+// ReadHolderSession decodes the output of [HolderSession.Append], which must be the rest of the input.
 func ReadHolderSession(r *record.Reader) HolderSession {
 	s := HolderSession{Session: sessions.ID(r.Uint()), Owner: r.String()}
 	copy(s.Nonce[:], r.Bytes())
 	s.Heard, s.Deadline = readDuration(r), readDuration(r)
+	if r.Len() > 0 {
+		r.Block(func(f record.Field, value *record.Reader) bool {
+			if f == record.Disconnected {
+				s.DisconnectedAt = readDuration(value)
+			}
+			return f == record.Disconnected
+		})
+	}
 	return s
 }
 

@@ -242,10 +242,10 @@ func (r *recorder) SetHolder(n Name, t Token, row []byte) {
 }
 func (r *recorder) UnsetHolder(n Name, t Token) { delete(r.holders, heldBy{n, t}) }
 
-func (r *recorder) Granted(c *Claim)               { r.granted = append(r.granted, c.ID) }
-func (r *recorder) Wanted(c *Claim)                { r.wanted = append(r.wanted, c.ID) }
-func (r *recorder) Queue(order uint64, row []byte) { r.rows[order] = slices.Clone(row) }
-func (r *recorder) Settle(order uint64)            { delete(r.rows, order) }
+func (r *recorder) Granted(c *Claim)           { r.granted = append(r.granted, c.ID) }
+func (r *recorder) Wanted(c *Claim)            { r.wanted = append(r.wanted, c.ID) }
+func (r *recorder) Queue(c *Claim, row []byte) { r.rows[c.Order] = slices.Clone(row) }
+func (r *recorder) Settle(order uint64)        { delete(r.rows, order) }
 
 func (r *recorder) lastGrant(n Name) (Token, Tenure) {
 	rec, err := ReadRecord(r.records[n])

@@ -306,7 +306,7 @@ type discardSink struct{}
 func (discardSink) Lock(*Lock)           {}
 func (discardSink) Granted(*Claim)       {}
 func (discardSink) Wanted(*Claim)        {}
-func (discardSink) Queue(uint64, []byte) {}
+func (discardSink) Queue(*Claim, []byte) {}
 func (discardSink) Settle(uint64)        {}
 
 // TestCostOfQueuePositionIndexStaysWithinMemoryAndAllocationLimits checks that only a long queue whose positions were requested has a

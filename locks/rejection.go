@@ -65,9 +65,9 @@ func (t *Table) checkRequest(q Request, yields bool) error {
 		if q.Try && !yields && !t.available(&q, it) {
 			return t.newRejection(l, ErrHeld, "")
 		}
-		if l.Waiting() >= t.limits.Waiters {
-			r := t.newRejection(l, ErrTooMany, fmt.Sprintf("has %d waiters, which is the limit", l.waiterCount))
-			r.Number, r.Limit = uint64(l.waiterCount), uint64(t.limits.Waiters)
+		if n := l.Waiting() + l.Aside(); n >= t.limits.Waiters {
+			r := t.newRejection(l, ErrTooMany, fmt.Sprintf("has %d waiters, which is the limit", n))
+			r.Number, r.Limit = uint64(n), uint64(t.limits.Waiters)
 			return r
 		}
 	}

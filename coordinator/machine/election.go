@@ -142,8 +142,9 @@ type ElectionView struct {
 	Mod      uint64             // revision of the record's latest change
 	Preempt  sessions.Time      // when the leader will be preempted unless something changes; 0 if never
 	Lost     *locks.LostGrant   // the former leader, if it keeps its place
-	Waiting  int                // the number of waiting candidates
-	Standing []WaitingCandidate // the first waiting candidates, in queue order
+	Waiting  int                // the number of waiting candidates that can be elected
+	Aside    int                // the number of further candidates, which are set aside
+	Standing []WaitingCandidate // the first waiting candidates, in queue order; the candidates that are set aside come last
 }
 
 // WaitingCandidate is a waiting candidate with its position in the queue.
@@ -169,20 +170,23 @@ func (g *grantTables) ElectionOf(rec store.Record, candidates int) (v ElectionVi
 	g.applyMinHoldBreak(&v.Record)
 	e := g.elections.Get(v.Name)
 	v.Record.Stopping = 0
-	if !ok || e == nil {
-		return v, ok
+	if !ok {
+		return v, false
 	}
-	for _, lost := range e.Lost() {
-		v.Lost, v.Record.Stopping = lost, lost.Until()
-	}
-	v.Waiting = e.Waiting()
-	if at, ok := e.Preemption(); ok {
-		v.Preempt = at
+	v.Aside = g.elections.Aside(v.Name)
+	if e != nil {
+		for _, lost := range e.Lost() {
+			v.Lost, v.Record.Stopping = lost, lost.Until()
+		}
+		v.Waiting = e.Waiting()
+		if at, ok := e.Preemption(); ok {
+			v.Preempt = at
+		}
 	}
 	if candidates <= 0 {
 		return v, true
 	}
-	g.elections.Candidates(e, func(c *elections.Candidate) bool {
+	g.elections.Candidates(v.Name, func(c *elections.Candidate) bool {
 		v.Standing = append(v.Standing, WaitingCandidate{c, len(v.Standing) + 1, c.Effective(g.now)})
 		return len(v.Standing) < candidates
 	})

@@ -119,8 +119,8 @@ func (s *lockSink) Wanted(c *locks.Claim) {
 	s.out.Wanted = append(s.out.Wanted, Wanted{Claim: c.ID, Cached: c.IsCached()})
 }
 
-func (s *lockSink) Queue(order uint64, row []byte) { s.tx.Set(tableClaim, s.rowKey(order), row) }
-func (s *lockSink) Settle(order uint64)            { s.tx.Unset(tableClaim, s.rowKey(order)) }
+func (s *lockSink) Queue(c *locks.Claim, row []byte) { s.tx.Set(tableClaim, s.rowKey(c.Order), row) }
+func (s *lockSink) Settle(order uint64)              { s.tx.Unset(tableClaim, s.rowKey(order)) }
 
 // sessionOwnerFunc returns a function that maps a session to its owner, for holder records. It returns nil below level 4, where
 // these records have no owner.
@@ -282,6 +282,11 @@ func (g *grantTables) cancelWaiting(at locks.Step, claims []*locks.Claim, candid
 func (g *grantTables) countClaims(id sessions.ID) (held, waiting int) {
 	held = g.locks.HeldBy(id) + g.elections.HeldBy(id)
 	return held, g.locks.Items(id) + g.elections.Items(id) - held
+}
+
+// HasClaims reports whether a session holds or waits for a lock or an election, or keeps a place after a loss.
+func (g *grantTables) HasClaims(id sessions.ID) bool {
+	return g.locks.Items(id)+g.elections.Items(id) > 0 || g.HasLost(id)
 }
 
 // rebuild reconstructs the lock and election tables from the rows of the store.

@@ -53,17 +53,21 @@ type rulesNumber uint8
 
 // The rules numbers. This list is append-only.
 const (
-	firstRules      rulesNumber = iota + 1 // all rules of level 5
-	earlyNonceRules                        // a nonce from a clock that is ahead is remembered: see [usedNonces.rememberEarly]
-	lostGrantRules                         // a grant that its holder did not release keeps its place: see [locks.LostGrant]
+	firstRules           rulesNumber = iota + 1 // all rules of level 5
+	earlyNonceRules                             // a nonce from a clock that is ahead is remembered: see [usedNonces.rememberEarly]
+	lostGrantRules                              // a grant that its holder did not release keeps its place: see [locks.LostGrant]
+	minHoldTransferRules                        // an operator's transfer ends the minimum hold time
 
 	newestRules rulesNumber = iota
 )
 
 // newestRulesOf returns the highest rules number of a level, which is what this binary writes.
 func newestRulesOf(l Level) rulesNumber {
-	if l < lostGrantLevel {
+	switch {
+	case l < lostGrantLevel:
 		return earlyNonceRules
+	case l == lostGrantLevel:
+		return lostGrantRules
 	}
 	return newestRules
 }

@@ -60,7 +60,9 @@ func (g *grantTables) readLostGrants() (ofLocks, ofElections []*locks.LostGrant,
 }
 
 func describeSession(s *sessions.Session) locks.HolderSession {
-	return locks.HolderSession{Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce, Heard: s.Heard(), Deadline: s.Deadline}
+	return locks.HolderSession{
+		Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce, Heard: s.Heard(), Deadline: s.Deadline, DisconnectedAt: s.DisconnectedSince(),
+	}
 }
 
 // holderSession describes the session of a grant that is ending.
@@ -83,16 +85,30 @@ func (g *grantTables) HasLost(id sessions.ID) bool {
 
 // OwnerOf returns the owner of a session. ok is false if the session has ended, and none of its holders is awaited.
 func (m *Machine) OwnerOf(id sessions.ID) (owner string, ok bool) {
+	s, ok := m.knownSession(id)
+	return s.Owner, ok
+}
+
+// DisconnectedFor returns how long a session's client has been disconnected, or 0 if it counts as connected. For a session that has
+// ended and whose holders are awaited, the mark is that of the moment of the loss.
+func (m *Machine) DisconnectedFor(id sessions.ID) sessions.Duration {
+	if s, _ := m.knownSession(id); s.DisconnectedAt != 0 {
+		return max(1, m.now-s.DisconnectedAt)
+	}
+	return 0
+}
+
+// knownSession describes a session that is open, or whose holders are awaited. ok is false for any other session.
+func (m *Machine) knownSession(id sessions.ID) (_ locks.HolderSession, ok bool) {
 	if s := m.sessions.Get(id); s != nil {
-		return s.Owner(), true
+		return describeSession(s), true
 	}
 	for _, lost := range [][]*locks.LostGrant{m.locks.LostBy(id), m.elections.LostBy(id)} {
 		if len(lost) > 0 {
-			return lost[len(lost)-1].Owner, true
+			return lost[len(lost)-1].HolderSession, true
 		}
 	}
-	s, ok := m.DeferredCleanup(id)
-	return s.Owner, ok
+	return m.DeferredCleanup(id)
 }
 
 // confirmStop ends the wait for the lost grant that a command with Ended names. ok is false if the command's session has no such

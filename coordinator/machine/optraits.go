@@ -34,9 +34,9 @@ func (q *Request) Repeatable() bool { return q.Sequence != 0 }
 // Relieves implements [Op].
 func (q *Request) Relieves() bool { return false }
 
-// Owner implements [Op]. It returns 0 if an operator ends the session.
+// Owner implements [Op]. It returns 0 if an operator or a supervisor ends the session.
 func (o *EndSession) Owner() sessions.ID {
-	if o.Why == locks.Closed {
+	if o.Why == locks.Closed && !o.reportsDeath() {
 		return o.Session
 	}
 	return 0

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"fmt"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -88,6 +90,16 @@ func encodeTransfer(s *Service, c *Call, p machine.Reply) *api.Response {
 	}}}
 }
 
+// explainDisconnectedSuccessor completes the error of a transfer if the chosen candidate is set aside.
+func explainDisconnectedSuccessor(e *api.Error, m *machine.Machine, t *machine.Transfer) {
+	for c := range m.Elections().WaitingClaims(t.To) {
+		if c.IsAside() && c.First() == t.Name {
+			e.Message = fmt.Sprintf("election %q: the candidate of session %d is disconnected: choose a connected candidate", t.Name, t.To)
+			return
+		}
+	}
+}
+
 // showElection responds with an election, its leader, and as many waiting candidates as fit into one response.
 func (in *queryHandler) showElection(c *Call, q *api.ShowElectionRequest) {
 	n := locks.Name(q.GetName())
@@ -102,7 +114,7 @@ func (in *queryHandler) showElection(c *Call, q *api.ShowElectionRequest) {
 			return
 		}
 		see := in.authorizer.identityFilterFor(c)
-		info := in.electionInfo(&v, see)
+		info := in.currentElectionInfo(&v, see)
 		size := info.SizeVT()
 		for _, s := range v.Standing {
 			candidate := in.encodeCandidate(s, see)
@@ -122,12 +134,21 @@ func electionNotFound(n locks.Name) *api.Error {
 	return apierror.New(api.Code_NOT_FOUND, "election %q: it never had a leader, or its history was compacted", string(n))
 }
 
+// currentElectionInfo is like electionInfo, and adds what the election's record does not have.
+func (in *queryHandler) currentElectionInfo(v *machine.ElectionView, see identityFilter) *api.ElectionInfo {
+	info := in.electionInfo(v, see)
+	if info.Leader != nil {
+		info.Leader.DisconnectedMs = disconnectedMillis(in.machine(), sessions.ID(info.Leader.Session))
+	}
+	return info
+}
+
 // electionInfo encodes an election without its candidates.
 func (in *queryHandler) electionInfo(v *machine.ElectionView, see identityFilter) *api.ElectionInfo {
 	r := &v.Record
 	info := &api.ElectionInfo{
 		Name: string(v.Name), Term: r.Term, Token: uint64(r.Token), Revision: v.Mod, CreateRevision: v.Create,
-		CandidateCount: uint32(v.Waiting), Last: encodePredecessor(r.Last),
+		CandidateCount: uint32(v.Waiting + v.Aside), DisconnectedCount: uint32(v.Aside), Last: encodePredecessor(r.Last),
 		DelayedMs: millis(max(r.Delayed, r.Stopping) - in.machine().Now()), Stopping: encodeStopping(in.machine(), v.Lost, v.Name, see),
 	}
 	if r.Ended {
@@ -152,7 +173,7 @@ func (in *queryHandler) encodeCandidate(s machine.WaitingCandidate, see identity
 	a := &api.Candidate{
 		Session: uint64(s.ID.Session), Sequence: uint64(s.ID.Sequence), Value: []byte(s.Value), Position: uint32(s.Position),
 		Priority: int32(s.Priority), Effective: int32(s.Effective), Preempt: s.Preempt, SinceUnixMs: s.Queued, Labels: s.Labels.Map(),
-		Identity: see(in.sessionOwner("", s.ID)),
+		Identity: see(in.sessionOwner("", s.ID)), DisconnectedMs: disconnectedMillis(in.machine(), s.ID.Session),
 	}
 	if s.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(s.Deadline)
@@ -184,7 +205,7 @@ func (in *queryHandler) listElections(c *Call, q *api.ListElectionsRequest) {
 				in.logCorruptElection(rec)
 				return nil, false
 			}
-			return in.electionInfo(&v, in.authorizer.identityFilterFor(c)), !v.Record.Removed()
+			return in.currentElectionInfo(&v, in.authorizer.identityFilterFor(c)), !v.Record.Removed()
 		},
 		buildResponse: func(list []*api.ElectionInfo, more bool, revision uint64) *api.Response {
 			return &api.Response{

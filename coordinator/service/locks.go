@@ -250,10 +250,7 @@ func (in *queryHandler) showLock(c *Call, q *api.ShowLockRequest) {
 		}
 		rec, _ := m.Store().Get(store.Locks, string(n))
 		see := in.authorizer.identityFilterFor(c)
-		info := in.lockInfo(n, lock.Record(), rec.Mod, see)
-		info.WaiterCount = uint32(lock.Waiting())
-		addHandleExpiries(info, m)
-		addStopping(info, m, lock, see)
+		info := in.currentLockInfo(lock, rec.Mod, see)
 		addHolderWaits(info, m.Locks(), in.authorizer.visibleLockFilter(c))
 		lock.Waiters(func(w *locks.Claim, it locks.Item) bool {
 			info.Waiters = append(info.Waiters, in.encodeWaiter(w, it, len(info.Waiters)+1, see))
@@ -280,12 +277,25 @@ func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int
 	a := &api.LockWaiter{
 		Session: uint64(w.ID.Session), Sequence: uint64(w.ID.Sequence), Position: uint32(position),
 		SinceUnixMs: w.Queued, Labels: w.Labels.Map(), Mode: api.Mode(it.Mode), Permits: it.Permits,
-		Identity: see(in.sessionOwner("", w.ID)),
+		Identity: see(in.sessionOwner("", w.ID)), DisconnectedMs: disconnectedMillis(in.machine(), w.ID.Session),
 	}
 	if w.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(w.Deadline)
 	}
 	return a
+}
+
+// currentLockInfo is like lockInfo, and adds what the lock's record does not have, except for the list of waiters.
+func (in *queryHandler) currentLockInfo(l *locks.Lock, mod uint64, see identityFilter) *api.LockInfo {
+	m := in.machine()
+	info := in.lockInfo(l.Name, l.Record(), mod, see)
+	info.WaiterCount, info.DisconnectedCount = uint32(l.Waiting()+l.Aside()), uint32(l.Aside())
+	addHandleExpiries(info, m)
+	addStopping(info, m, l, see)
+	for _, h := range info.Holders {
+		h.DisconnectedMs = disconnectedMillis(m, sessions.ID(h.Session))
+	}
+	return info
 }
 
 // lockInfo encodes the record of a lock.
@@ -381,9 +391,5 @@ func (in *queryHandler) encodeListedLock(rec store.Record, see identityFilter) (
 	if lock == nil {
 		return nil, false
 	}
-	info := in.lockInfo(locks.Name(rec.Key), lock.Record(), rec.Mod, see)
-	addStopping(info, in.machine(), lock, see)
-	info.WaiterCount = uint32(lock.Waiting())
-	addHandleExpiries(info, in.machine())
-	return info, true
+	return in.currentLockInfo(lock, rec.Mod, see), true
 }

@@ -21,6 +21,7 @@ var requestTable = []requestSpec{
 		countAllocs:    allocCounter(func(q *api.KeepAliveRequest) int { return len(q.GetSessions()) }),
 	},
 	{requestHandler: commandHandler(decodeCloseSession, encodeCloseSession)},
+	{requestHandler: commandHandler(decodeReportDeath, encodeReportDeath)},
 	{requestHandler: commandHandler(decodeEndSession, encodeEndSession)},
 	// Never shed: a reconnected client's keep-alives wait for it.
 	{requestHandler: localHandler(sessionRouterOf, (*sessionRouter).attachSession, needsOwnSession), freesResources: true},

@@ -50,6 +50,19 @@ func encodeCloseSession(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_CloseSession{CloseSession: &api.CloseSessionResponse{Revision: p.Revision}}}
 }
 
+func decodeReportDeath(q *api.ReportDeathRequest) (*machine.EndSession, *api.Error) {
+	op := &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Closed}
+	copy(op.DeadNonce[:], q.GetNonce())
+	if len(q.GetNonce()) != len(op.DeadNonce) || op.DeadNonce == (sessions.Nonce{}) {
+		return nil, apierror.Invalid("nonce: must be the %d random bytes that opened the session", len(op.DeadNonce))
+	}
+	return op, nil
+}
+
+func encodeReportDeath(_ *Service, _ *Call, p machine.Reply) *api.Response {
+	return &api.Response{Result: &api.Response_ReportDeath{ReportDeath: &api.ReportDeathResponse{Revision: p.Revision}}}
+}
+
 func decodeEndSession(q *api.EndSessionRequest) (*machine.EndSession, *api.Error) {
 	return &machine.EndSession{
 		Session: sessions.ID(q.GetSession()), Why: locks.Ended, Reason: q.GetReason(), By: q.GetBy(), Force: q.GetForce(),
@@ -88,7 +101,7 @@ func (in *queryHandler) sessionInfo(s *sessions.Session) *api.SessionInfo {
 	m := in.machine()
 	info := &api.SessionInfo{
 		Id: uint64(s.ID), TtlMs: millis(s.TTL), RemainingMs: millis(s.Remaining(m.Now())),
-		Labels: s.Labels.Map(), CreatedRevision: s.Created, Owner: s.Owner(),
+		Labels: s.Labels.Map(), CreatedRevision: s.Created, Owner: s.Owner(), DisconnectedMs: disconnectedMillis(m, s.ID),
 	}
 	info.LockCount = uint32(m.Locks().HeldBy(s.ID))
 	for _, c := range m.Locks().Oldest(s.ID, MaxVisited) {
@@ -107,6 +120,14 @@ func (in *queryHandler) sessionInfo(s *sessions.Session) *api.SessionInfo {
 	info.KeyCount = uint32(m.Store().OwnedKeys(uint64(s.ID)))
 	info.Keys = in.sessionKeysAfter(s.ID, "")
 	return info
+}
+
+// disconnectedMillis returns the value of a disconnected_ms field: at least 1 if the session is marked, and otherwise 0.
+func disconnectedMillis(m *machine.Machine, id sessions.ID) uint64 {
+	if d := m.DisconnectedFor(id); d > 0 {
+		return max(1, millis(d))
+	}
+	return 0
 }
 
 // sessionKeysAfter returns up to MaxShown keys that a session owns, starting after the given key.
