@@ -8343,7 +8343,7 @@ type Candidate struct {
 	Labels         map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Identity       string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                                     // as in LockHolder
-	OverdueMs      uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`                 // the time since the session's last keep-alive if that is half its TTL or more; otherwise 0
+	OverdueMs      uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`                 // the time since the session's last keep-alive if the next one is overdue; otherwise 0
 	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -3,6 +3,8 @@ package locks
 import (
 	"cmp"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 
 	"github.com/conch-lock/conch/internal/record"
@@ -106,6 +108,9 @@ func newLostIndex() lostIndex {
 
 // LostBy returns the lost grants of a session, sorted by token. The caller must not modify the list.
 func (x *lostIndex) LostBy(id sessions.ID) []*LostGrant { return x.lostBySession[id] }
+
+// LostSessions yields the sessions that have lost grants, in no particular order.
+func (x *lostIndex) LostSessions() iter.Seq[sessions.ID] { return maps.Keys(x.lostBySession) }
 
 // Lost returns the lost grants that keep a place in the lock, sorted by token. The caller must not modify the list.
 func (l *Lock) Lost() []*LostGrant {

@@ -74,7 +74,7 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 		r.Looked, r.CellsChecked = true, true
 		for _, w := range list {
 			switch w.GetWhat() { // scripts take any entry of Looks for an unhealthy cluster
-			case "job", "election", "monitoring", "denied":
+			case "job", "election", "monitoring", "denied", "disconnected":
 				r.JobWarnings = append(r.JobWarnings, w)
 			case "initial-cluster", "job-quota", "plaintext", "zone-name", "leader-changes", "client-ca":
 				r.ConfigWarnings = append(r.ConfigWarnings, w)
