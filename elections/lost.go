@@ -1,8 +1,6 @@
 package elections
 
 import (
-	"iter"
-
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -26,8 +24,8 @@ func (t *Table) FindLost(n locks.Name, token locks.Token) *locks.LostGrant {
 // LostBy returns the lost leaderships of a session. The caller must not modify the list.
 func (t *Table) LostBy(id sessions.ID) []*locks.LostGrant { return t.queues.LostBy(id) }
 
-// LostSessions is [locks.Table.LostSessions] for leaderships.
-func (t *Table) LostSessions() iter.Seq[sessions.ID] { return t.queues.LostSessions() }
+// NewestLost is [locks.Table.NewestLost] for leaderships.
+func (t *Table) NewestLost(yield func(*locks.LostGrant) bool) { t.queues.NewestLost(yield) }
 
 // ConfirmStop removes a lost leadership whose leader has stopped, and elects the next candidate.
 func (t *Table) ConfirmStop(at locks.Step, g *locks.LostGrant) {

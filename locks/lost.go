@@ -3,8 +3,6 @@ package locks
 import (
 	"cmp"
 	"fmt"
-	"iter"
-	"maps"
 	"slices"
 
 	"github.com/conch-lock/conch/internal/record"
@@ -109,8 +107,14 @@ func newLostIndex() lostIndex {
 // LostBy returns the lost grants of a session, sorted by token. The caller must not modify the list.
 func (x *lostIndex) LostBy(id sessions.ID) []*LostGrant { return x.lostBySession[id] }
 
-// LostSessions yields the sessions that have lost grants, in no particular order.
-func (x *lostIndex) LostSessions() iter.Seq[sessions.ID] { return maps.Keys(x.lostBySession) }
+// NewestLost yields the newest lost grant of each session that has one, in no particular order.
+func (x *lostIndex) NewestLost(yield func(*LostGrant) bool) {
+	for _, list := range x.lostBySession {
+		if !yield(list[len(list)-1]) {
+			return
+		}
+	}
+}
 
 // Lost returns the lost grants that keep a place in the lock, sorted by token. The caller must not modify the list.
 func (l *Lock) Lost() []*LostGrant {

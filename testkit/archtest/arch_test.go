@@ -227,8 +227,8 @@ var mapRanges = map[string]string{
 	"locks: *Table.allNames: t.bySession":                    "Names sorts the result, and Check only fails",
 	"sessions: LabelsOf: m":                                  "collects, then sorts",
 
-	"locks: *lostIndex.LostSessions: maps.Keys(x.lostBySession)": "only warnings read it, and they sort",
-	"sessions: *Table.Disconnected: maps.Keys(t.disconnected)":   "only warnings read it, and they sort",
+	"locks: *lostIndex.NewestLost: x.lostBySession":           "only warnings read it, and they sort",
+	"sessions: *Table.Disconnected: maps.All(t.disconnected)": "only warnings read it, and they sort",
 
 	"coordinator/peers: *clusterView.pruneReports: ns.reports":               "each report is dropped by itself",
 	"coordinator/service: *sessionRouter.detachAll: st.attached":             "they leave no trace",
