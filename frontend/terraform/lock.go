@@ -101,7 +101,7 @@ func (c *stateRequest) currentHolder(ctx context.Context) (*lockHolder, *api.Err
 		h.info.Info = fmt.Sprintf("this holder has lost the lock, which passes on when the holder has stopped, or in %v",
 			(time.Duration(s.GetRemainingMs()) * time.Millisecond).Round(time.Second))
 		return h, nil
-	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
+	case len(r.GetLock().GetHolders()) == 0 && frontend.MayBeFree(r.GetLock()):
 		return nil, nil
 	case len(r.GetLock().GetHolders()) == 0:
 		return &lockHolder{
