@@ -26,6 +26,8 @@ type StoppingHolder struct {
 	DeadlineMillis  int64 `json:"deadline_ms"`
 	// LastHeardMillis is the time since the holder's last keep-alive before the loss.
 	LastHeardMillis int64 `json:"last_heard_ms"`
+	// DisconnectedMillis is as in [Holder].
+	DisconnectedMillis int64 `json:"disconnected_ms,omitempty"`
 }
 
 // String says who is stopping, and for how long at most.
@@ -43,15 +45,16 @@ func stoppingHolderOf(s *api.StoppingHolder) *StoppingHolder {
 		return nil
 	}
 	return &StoppingHolder{
-		Name:            s.GetName(),
-		Session:         SessionID(s.GetSession()),
-		Token:           Token(s.GetToken()),
-		Labels:          convert.Labels(s.GetLabels()),
-		Identity:        s.GetIdentity(),
-		Mode:            modeOf(s.GetMode()),
-		Permits:         int(s.GetPermits()),
-		RemainingMillis: int64(s.GetRemainingMs()),
-		DeadlineMillis:  int64(s.GetDeadlineMs()),
-		LastHeardMillis: int64(s.GetLastHeardMs()),
+		Name:               s.GetName(),
+		Session:            SessionID(s.GetSession()),
+		Token:              Token(s.GetToken()),
+		Labels:             convert.Labels(s.GetLabels()),
+		Identity:           s.GetIdentity(),
+		Mode:               modeOf(s.GetMode()),
+		Permits:            int(s.GetPermits()),
+		RemainingMillis:    int64(s.GetRemainingMs()),
+		DeadlineMillis:     int64(s.GetDeadlineMs()),
+		LastHeardMillis:    int64(s.GetLastHeardMs()),
+		DisconnectedMillis: int64(s.GetDisconnectedMs()),
 	}
 }

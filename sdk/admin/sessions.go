@@ -54,6 +54,8 @@ type SessionInfo struct {
 	KeyCount        int      `json:"key_count"`
 	CreatedRevision uint64   `json:"created_revision"`
 	Owner           string   `json:"owner,omitempty"` // identity that opened the session; empty if authentication was disabled
+	// DisconnectedMillis is as in [sdk.Holder]. A session that held and awaited nothing when its connection closed counts as connected.
+	DisconnectedMillis int64 `json:"disconnected_ms,omitempty"`
 }
 
 func sessionInfoOf(s *api.SessionInfo) SessionInfo {
@@ -62,7 +64,7 @@ func sessionInfoOf(s *api.SessionInfo) SessionInfo {
 		Labels: convert.Labels(s.GetLabels()),
 		Locks:  append([]string{}, s.GetLocks()...), Elections: append([]string{}, s.GetElections()...),
 		Keys: make([]string, 0, len(s.GetKeys())), LockCount: int(s.GetLockCount()), KeyCount: int(s.GetKeyCount()),
-		CreatedRevision: s.GetCreatedRevision(), Owner: s.GetOwner(),
+		CreatedRevision: s.GetCreatedRevision(), Owner: s.GetOwner(), DisconnectedMillis: int64(s.GetDisconnectedMs()),
 	}
 	for _, k := range s.GetKeys() {
 		out.Keys = append(out.Keys, string(k))

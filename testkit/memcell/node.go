@@ -26,6 +26,7 @@ type Node struct {
 	conns    []net.Conn
 	hooks    map[protoreflect.Name]func(proto.Message) Fault // keyed by request kind
 	requests []proto.Message
+	streams  map[uint64]*Stream // the streams of Acquire and Campaign, by session
 }
 
 // Fault describes what happens to a request. The zero value passes the request to the cell.
@@ -45,7 +46,7 @@ func Reject(code api.Code, message string) Fault {
 
 // NewNode returns the node of an empty cell whose clock starts at the given time. The node is closed when the test ends.
 func NewNode(tb testing.TB, at time.Time) *Node {
-	n := &Node{tb: tb, hooks: map[protoreflect.Name]func(proto.Message) Fault{}}
+	n := &Node{tb: tb, hooks: map[protoreflect.Name]func(proto.Message) Fault{}, streams: map[uint64]*Stream{}}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cell = newCell(tb, &n.mu, at)

@@ -68,31 +68,44 @@ func (n *Node) Claim(name string) Claim {
 func (n *Node) Acquire(q *api.AcquireRequest) Claim {
 	n.tb.Helper()
 	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
-	return Claim{q.Session, n.firstResponseOnStream(q).GetAcquire().GetToken()}
+	return Claim{q.Session, n.firstResponseOnStream(q.Session, q).GetAcquire().GetToken()}
 }
 
 // Campaign joins an election in a new session.
 func (n *Node) Campaign(q *api.CampaignRequest) Claim {
 	n.tb.Helper()
 	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
-	return Claim{q.Session, n.firstResponseOnStream(q).GetCampaign().GetToken()}
+	return Claim{q.Session, n.firstResponseOnStream(q.Session, q).GetCampaign().GetToken()}
 }
 
 // firstResponseOnStream sends a request on a stream, and returns the first response. A unary call would block while the
 // request waits.
-func (n *Node) firstResponseOnStream(q proto.Message) (answer *api.Response) {
+func (n *Node) firstResponseOnStream(session uint64, q proto.Message) (answer *api.Response) {
 	n.tb.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cell.Open(func(r *api.Response) {
+	n.streams[session] = n.cell.Open(func(r *api.Response) {
 		if answer == nil {
 			answer = r
 		}
-	}).Take(wrapInEnvelope(&api.Request{Id: 1}, q))
+	})
+	n.streams[session].Take(wrapInEnvelope(&api.Request{Id: 1}, q))
 	if answer == nil || answer.Error != nil {
 		n.tb.Errorf("memcell: %T %v is answered %v", q, q, answer)
 	}
 	return answer
+}
+
+// Disconnect closes the streams of claims, as the death of their processes does.
+func (n *Node) Disconnect(claims ...Claim) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range claims {
+		st := n.streams[c.Session]
+		st.stream.ClosedByClient = true
+		st.Close()
+	}
+	n.cell.runTurns()
 }
 
 // Lock returns the state of a lock that has been requested.

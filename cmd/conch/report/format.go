@@ -8,31 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/advice"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Duration rounds d to what a person wants to read: "850ms", "4.2s", "4m12s",
-// "3h05m", "2d4h".
-func Duration(d time.Duration) string {
-	switch {
-	case d < 0:
-		return "-" + Duration(-max(d, -1<<63+1))
-	case d < time.Millisecond:
-		return fmt.Sprintf("%dµs", d.Microseconds())
-	case d < time.Second:
-		return fmt.Sprintf("%dms", d.Milliseconds())
-	case d < 10*time.Second:
-		return strconv.FormatFloat(d.Truncate(100*time.Millisecond).Seconds(), 'f', -1, 64) + "s"
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", int(d.Minutes()), int(d.Seconds())%60)
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
-	default:
-		return fmt.Sprintf("%dd%dh", int(d.Hours())/24, int(d.Hours())%24)
-	}
-}
+// Duration formats d as [advice.Duration] does.
+func Duration(d time.Duration) string { return advice.Duration(d) }
 
 // FormatTime formats t as a time of day, and adds the date unless t is today.
 func (p *Printer) FormatTime(t time.Time) string {

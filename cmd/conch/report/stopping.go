@@ -26,14 +26,14 @@ func lastHeard(s sdk.StoppingHolder) string {
 
 // whenStopped returns a clause that says when a stopping holder's place is freed.
 func whenStopped(s sdk.StoppingHolder) string {
-	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s)",
-		stoppingName(s), formatMillis(s.RemainingMillis), lastHeard(s))
+	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s%s)",
+		stoppingName(s), formatMillis(s.RemainingMillis), lastHeard(s), disconnectedSuffix(s.DisconnectedMillis))
 }
 
 // describeStopping returns a sentence about a stopping holder.
 func describeStopping(s sdk.StoppingHolder) string {
-	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s)",
-		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), lastHeard(s))
+	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s%s)",
+		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), lastHeard(s), disconnectedSuffix(s.DisconnectedMillis))
 }
 
 // WaitsFor returns a sentence that names a lock or election, and the stopping holder that blocks it.
@@ -50,10 +50,11 @@ func LongestStopping(list []sdk.StoppingHolder) sdk.StoppingHolder {
 func summarizeStopping(list ...sdk.StoppingHolder) string {
 	longest := LongestStopping(list)
 	who := truncate(stoppingName(longest), maxLabelColumnWidth)
+	state := " stopping for up to " + formatMillis(longest.RemainingMillis)
 	if len(list) > 1 {
-		who += fmt.Sprintf(" and %d more", len(list)-1)
+		return fmt.Sprintf("%s and %d more%s", who, len(list)-1, state)
 	}
-	return who + " stopping for up to " + formatMillis(longest.RemainingMillis)
+	return who + state + disconnectedSuffix(longest.DisconnectedMillis)
 }
 
 // addStopping adds a section about stopping holders, unless there are none.
@@ -61,12 +62,12 @@ func (t *textReport) addStopping(list ...sdk.StoppingHolder) {
 	var rows [][]string
 	for _, s := range list {
 		rows = append(rows, []string{
-			s.Session.String(), s.Token.String(), "in " + formatMillis(s.RemainingMillis), lastHeard(s),
+			s.Session.String(), formatDisconnected(s.DisconnectedMillis), s.Token.String(), "in " + formatMillis(s.RemainingMillis), lastHeard(s),
 			formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
 		})
 	}
 	if len(rows) > 0 {
-		t.addSection("stopping", []string{"SESSION", "TOKEN", "PASSES ON", "LAST HEARD", "PERMITS", "IDENTITY", "LABELS"}, rows)
+		t.addSection("stopping", []string{"SESSION", "STATE", "TOKEN", "PASSES ON", "LAST HEARD", "PERMITS", "IDENTITY", "LABELS"}, rows)
 	}
 }
 

@@ -46,7 +46,7 @@ conch_lock_wait_seconds and conch_lock_hold_seconds.`,
 						if len(l.Holders) > 0 {
 							longest.add(l)
 						}
-						if l.WaiterCount > 0 {
+						if connectedWaiters(l) > 0 {
 							contended.add(l)
 						}
 					}
@@ -87,4 +87,6 @@ func oldestGrant(l sdk.LockInfo) time.Time {
 	return slices.MinFunc(l.Holders, func(a, b sdk.Holder) int { return a.Since.Compare(b.Since) }).Since
 }
 
-func compareByWaiters(a, b sdk.LockInfo) int { return b.WaiterCount - a.WaiterCount }
+func compareByWaiters(a, b sdk.LockInfo) int { return connectedWaiters(b) - connectedWaiters(a) }
+
+func connectedWaiters(l sdk.LockInfo) int { return l.WaiterCount - l.DisconnectedCount }
