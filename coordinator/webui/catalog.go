@@ -39,6 +39,9 @@ type catalog struct {
 
 	typicalHolds map[grantKey]int64 // cached results of typicalHoldMillis
 
+	disconnected         []sessions.ID // cached result of [warnings.DisconnectedSessions]
+	nextDisconnectedScan sessions.Time
+
 	lastSessionSweep time.Time // when sessions were last checked for missing keep-alives
 	wallOffsetMicros int64     // wall time minus cluster time
 }

@@ -17,7 +17,7 @@ type lockDetails struct {
 	MayBreak   bool `json:"may"`   // the viewer may break the lock
 	MayAcquire bool `json:"mayAcquire,omitempty"`
 
-	FirstWaiter *waiterRow `json:"waiter,omitempty"` // on every page of the queue
+	FirstWaiter *waiterRow `json:"waiter,omitempty"` // the first connected waiter, on every page of the queue
 }
 
 // electionDetails is the header of an election's detail view.
@@ -43,7 +43,7 @@ func (p *UI) addLock(f *frame, t *tab) {
 	may := t.mayPerform(BreakLock, string(name))
 	details := lockDetails{lockRow: row, Found: found, MayBreak: may, MayAcquire: t.mayPerform(AcquireLock, string(name))}
 	f.objects["lock"] = details
-	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting, firstRow: q.First}
+	holders, queue := &table{total: row.Holders}, &table{total: row.Waiting + row.Aside, firstRow: q.First}
 	f.tables["holders"], f.tables["queue"] = holders, queue
 	f.tables["stopping"] = &table{}
 	if !found {
@@ -63,7 +63,7 @@ func (p *UI) addLock(f *frame, t *tab) {
 	place := 0
 	l.Waiters(func(w *locks.Claim, item locks.Item) bool {
 		place++
-		if place == 1 {
+		if place == 1 && !w.IsAside() {
 			details.FirstWaiter = new(c.lockWaiterRow(t, w, item))
 			f.objects["lock"] = details
 		}
@@ -91,7 +91,7 @@ func (p *UI) addElection(f *frame, t *tab) {
 	row, found := c.electionRow(name)
 	row.Name, row.MayHandOver = name, t.mayPerform(HandOver, name)
 	f.objects["election"] = electionDetails{row, found}
-	queue := &table{total: row.Waiting}
+	queue := &table{total: row.Waiting + row.Aside}
 	f.tables["queue"] = queue
 	f.tables["stopping"] = c.stoppingTable(locks.Name(name), c.lostLeaders(name), t.request.Rows)
 	v, _ := c.m.Election(locks.Name(name), t.request.Rows)

@@ -11,8 +11,8 @@
 //   - The catalog keeps locks, elections and sessions in sorted lists (catalog.go, index.go), and rereads an object when a Raft
 //     entry changes it. An update therefore never scans the state. The catalog exists only while it is in use. If the initial
 //     scan takes longer than one update interval, the tab gets the objects read so far.
-//   - views.go, details.go and rows.go define the data of each view. warnings.go provides the catalog to the rules that produce
-//     warnings. keyhistory.go finds the versions of a key. leaders.go merges a group of shards into one row.
+//   - views.go, details.go and rows.go define the data of each view. warnings.go and disconnected.go provide the catalog to the rules
+//     that produce warnings. keyhistory.go finds the versions of a key. leaders.go merges a group of shards into one row.
 //   - jobs.go sorts and filters the summaries of jobs, jobrows.go turns them into rows, and jobpause.go prepares a pause.
 //
 // The cell's event loop owns the state. All work on the catalog runs on that loop in short steps; encoding and writing do not.

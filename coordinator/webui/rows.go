@@ -63,6 +63,8 @@ func truncateText(s string) string {
 type contact struct {
 	Heard  int64 `json:"heard,omitempty"` // the last keep-alive
 	Expiry int64 `json:"ends,omitempty"`  // set only if the client has missed keep-alives
+
+	Disconnected int64 `json:"disconnected,omitempty"` // see catalog.disconnectedSince
 }
 
 func (c *catalog) contactOf(id sessions.ID) contact {
@@ -70,7 +72,7 @@ func (c *catalog) contactOf(id sessions.ID) contact {
 	if s == nil || s.Detached() {
 		return contact{}
 	}
-	return contact{Heard: c.wallMillis(s.Heard()), Expiry: c.expiryIfSilent(s)}
+	return contact{Heard: c.wallMillis(s.Heard()), Expiry: c.expiryIfSilent(s), Disconnected: c.disconnectedSince(id)}
 }
 
 // lockRow is a lock in a list.
@@ -80,18 +82,20 @@ type lockRow struct {
 	Capacity      uint32      `json:"capacity,omitempty"`
 	UsedPermits   uint32      `json:"used,omitempty"`
 	Holders       int         `json:"holders,omitempty"` // number of holders
-	Session       jsonID      `json:"session,omitempty"` // this field and the next four describe the first holder
+	Session       jsonID      `json:"session,omitempty"` // this field and the next five describe the first holder
 	Labels        briefLabels `json:"labels,omitempty"`
 	Token         jsonID      `json:"token,omitempty"`
 	Since         int64       `json:"since,omitempty"`
-	SessionExpiry int64       `json:"ends,omitempty"` // set only if the holder has missed keep-alives
-	Waiting       int         `json:"waiting,omitempty"`
-	FirstQueuedAt int64       `json:"first,omitempty"`   // when the first waiter joined the queue
-	NextHost      string      `json:"next,omitempty"`    // the first waiter's host
-	TypicalHold   int64       `json:"usual,omitempty"`   // median hold time in milliseconds
-	OverdueAt     int64       `json:"long,omitempty"`    // when the current hold becomes unusually long
-	HandleExpiry  int64       `json:"expires,omitempty"` // set only if the first holder is a lock handle
-	Cached        bool        `json:"kept,omitempty"`    // the first holder may cache the lock between uses
+	SessionExpiry int64       `json:"ends,omitempty"`         // set only if the holder has missed keep-alives
+	Disconnected  int64       `json:"disconnected,omitempty"` // see catalog.disconnectedSince
+	Waiting       int         `json:"waiting,omitempty"`      // number of connected waiters
+	Aside         int         `json:"aside,omitempty"`        // number of further waiters, which are disconnected and passed over
+	FirstQueuedAt int64       `json:"first,omitempty"`        // when the first connected waiter joined the queue
+	NextHost      string      `json:"next,omitempty"`         // the first connected waiter's host
+	TypicalHold   int64       `json:"usual,omitempty"`        // median hold time in milliseconds
+	OverdueAt     int64       `json:"long,omitempty"`         // when the current hold becomes unusually long
+	HandleExpiry  int64       `json:"expires,omitempty"`      // set only if the first holder is a lock handle
+	Cached        bool        `json:"kept,omitempty"`         // the first holder may cache the lock between uses
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former holder that the lock waits for longest
 	delayRow
@@ -102,19 +106,21 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 	if l == nil {
 		return r, false
 	}
-	r = lockRow{Name: name, Mode: locks.Exclusive.String(), Holders: l.Holders(), Waiting: l.Waiting()}
+	r = lockRow{Name: name, Mode: locks.Exclusive.String(), Holders: l.Holders(), Waiting: l.Waiting(), Aside: l.Aside()}
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
 		if r.Token == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
 			r.Session, r.Token, r.Since, r.Labels = jsonID(h.ID.Session), jsonID(h.Token), h.Since, briefLabels(c.labelsOf(h))
 			r.SessionExpiry, r.Cached = c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)), h.IsCached()
-			r.HandleExpiry = c.handleExpiry(h)
+			r.HandleExpiry, r.Disconnected = c.handleExpiry(h), c.disconnectedSince(h.ID.Session)
 		}
 		r.UsedPermits += item.Permits
 		return true
 	})
 	l.Waiters(func(w *locks.Claim, item locks.Item) bool {
-		r.FirstQueuedAt, r.NextHost = w.Queued, truncateText(labelValue(c.labelsOf(w), "host"))
+		if !w.IsAside() {
+			r.FirstQueuedAt, r.NextHost = w.Queued, truncateText(labelValue(c.labelsOf(w), "host"))
+		}
 		if r.Holders == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
 		}
@@ -191,6 +197,7 @@ type waiterRow struct {
 	Labels   allLabels `json:"labels"`
 	Deadline int64     `json:"deadline,omitempty"` // when the waiter times out
 	Identity string    `json:"identity,omitempty"` // the identity that opened the session
+	IsAside  bool      `json:"aside,omitempty"`    // the waiter is disconnected and passed over
 	contact
 
 	Mode       string   `json:"mode,omitempty"` // this field and the next three are set only for a lock
@@ -244,7 +251,7 @@ func (c *catalog) handleExpiry(h *locks.Claim) int64 {
 
 func (c *catalog) waiterRow(t *tab, w *locks.Claim) waiterRow {
 	r := waiterRow{Session: jsonID(w.ID.Session), Sequence: jsonID(w.ID.Sequence), Since: w.Queued, Labels: allLabels(c.labelsOf(w))}
-	r.Identity, r.contact = c.sessionOwner(t, w), c.contactOf(w.ID.Session)
+	r.Identity, r.IsAside, r.contact = c.sessionOwner(t, w), w.IsAside(), c.contactOf(w.ID.Session)
 	if w.Deadline != 0 {
 		r.Deadline = c.wallMillis(w.Deadline)
 	}
@@ -260,12 +267,13 @@ type electionRow struct {
 	Token       jsonID      `json:"token,omitempty"`
 	Since       int64       `json:"since,omitempty"`
 	Value       string      `json:"value,omitempty"`
-	LeaderLost  bool        `json:"lost,omitempty"` // see catalog.hasLostLeader
-	Failure     string      `json:"-"`              // the cause, if the last leader has reported a failure
-	Waiting     int         `json:"waiting,omitempty"`
-	Candidates  []candidate `json:"next,omitempty"` // the first waiting candidates
-	Successor   jsonID      `json:"heir,omitempty"` // the session that leads next because of a transfer or a preemption
-	MayHandOver bool        `json:"may"`            // the viewer may transfer the leadership
+	LeaderLost  bool        `json:"lost,omitempty"`    // see catalog.hasLostLeader
+	Failure     string      `json:"-"`                 // the cause, if the last leader has reported a failure
+	Waiting     int         `json:"waiting,omitempty"` // number of connected candidates
+	Aside       int         `json:"aside,omitempty"`   // number of further candidates, which are disconnected and passed over
+	Candidates  []candidate `json:"next,omitempty"`    // the first waiting candidates, with the disconnected candidates last
+	Successor   jsonID      `json:"heir,omitempty"`    // the session that leads next because of a transfer or a preemption
+	MayHandOver bool        `json:"may"`               // the viewer may transfer the leadership
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former leader, if it keeps its place
 	contact               // of the leader
@@ -277,6 +285,7 @@ type candidate struct {
 	Labels   briefLabels `json:"labels"`
 	Value    string      `json:"value,omitempty"`
 	Priority int         `json:"priority,omitempty"`
+	IsAside  bool        `json:"aside,omitempty"` // as in waiterRow
 	contact
 }
 
@@ -294,7 +303,7 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	if !ok {
 		return r, false
 	}
-	r = electionRow{Name: name, Term: jsonID(v.Record.Term), Waiting: v.Waiting}
+	r = electionRow{Name: name, Term: jsonID(v.Record.Term), Waiting: v.Waiting, Aside: v.Aside}
 	if l := v.Record.Leader; l != nil {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
 			jsonID(v.Record.Token), l.Since, valueText(l.Value)
@@ -306,12 +315,12 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		if v.Record.Delayed > c.m.Now() {
 			r.delayRow = c.delayRow(v.Record.Delayed, v.Record.Surplus, v.Record.Token)
 		}
-		if c.m.Elections().Find(v.Record.Heir) != nil {
+		if heir := c.m.Elections().Find(v.Record.Heir); heir != nil && !heir.IsAside() {
 			r.Successor = jsonID(v.Record.Heir.Session)
 		}
 	}
 	for _, s := range v.Standing {
-		next := candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, c.contactOf(s.ID.Session)}
+		next := candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, s.IsAside(), c.contactOf(s.ID.Session)}
 		r.Candidates = append(r.Candidates, next)
 	}
 	return r, true

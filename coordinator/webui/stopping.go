@@ -38,11 +38,13 @@ type stoppingRow struct {
 	Heard    int64       `json:"heard"`             // the last keep-alive before the loss
 	Deadline int64       `json:"deadline"`          // force skips the wait up to this time
 	Until    int64       `json:"until"`             // when the place is freed without a confirmation
+
+	Disconnected int64 `json:"disconnected,omitempty"` // see catalog.disconnectedSince
 }
 
 func (c *catalog) stoppingRow(g *locks.LostGrant) stoppingRow {
 	return stoppingRow{
-		Session: jsonID(g.Session), Token: jsonID(g.Token), Labels: briefLabels(g.Labels),
+		Session: jsonID(g.Session), Token: jsonID(g.Token), Labels: briefLabels(g.Labels), Disconnected: c.disconnectedSince(g.Session),
 		Heard: c.wallMillis(g.Heard), Deadline: c.wallMillis(g.Deadline), Until: c.wallMillis(g.Until()),
 	}
 }

@@ -91,9 +91,17 @@ func (s *pageHarness) applyOps(ops ...machine.Op) { s.applyOpsAt(time.Now(), ops
 
 func (s *pageHarness) applyOpsAt(now time.Time, ops ...machine.Op) {
 	s.t.Helper()
+	s.applyEntry(now, time.Millisecond, ops...)
+}
+
+// advance lets cluster time pass.
+func (s *pageHarness) advance(d time.Duration) { s.applyEntry(time.Now(), d) }
+
+func (s *pageHarness) applyEntry(now time.Time, elapsed time.Duration, ops ...machine.Op) {
+	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b := (&machine.Header{Level: machine.Newest, Elapsed: 1000, Millis: now.UnixMilli()}).Append(nil)
+	b := (&machine.Header{Level: machine.Newest, Elapsed: sessions.Duration(elapsed.Microseconds()), Millis: now.UnixMilli()}).Append(nil)
 	for i, op := range ops {
 		b = machine.Command{Origin: 1, Request: uint64(i + 1), Op: op}.Append(b)
 	}

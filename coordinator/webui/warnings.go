@@ -145,6 +145,7 @@ func (p *UI) warningState(part *Part, status *api.StatusResponse, now int64) war
 			s.SilentHolders = append(s.SilentHolders, h)
 		}
 	}
+	s.DisconnectedHolders = c.disconnectedHolders(part)
 	s.Denials = p.visibleDenials(part)
 	s.Elections = c.leaderlessElections(top(kindElections, ByUrgent, maxLeaderlessCandidates), &s)
 	return s
@@ -208,7 +209,7 @@ func (c *catalog) silentHolder(s *sessions.Session) (h warnings.SilentHolder, ok
 			NextHost: r.NextHost,
 			Waiting:  r.Waiting,
 		},
-		LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond), Expiry: expiry,
+		Session: s.ID, LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond), Expiry: expiry,
 	}, true
 }
 

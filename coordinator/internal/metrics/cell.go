@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/service"
@@ -104,9 +105,10 @@ func (c *Cell) readLoopValues(m *machine.Machine) map[string]float64 {
 		"conch_backup_timestamp_seconds":            float64(m.LastBackup()) / 1000,
 		"conch_sessions":                            float64(m.Sessions().Len()),
 		"conch_locks":                               float64(m.Locks().Locked()),
-		"conch_waiters":                             float64(m.Locks().Waiting()),
+		"conch_waiters":                             float64(m.Locks().Waiting() - m.Locks().WaitingAside()),
 		"conch_elections":                           float64(m.Elections().Led()),
-		"conch_candidates":                          float64(m.Elections().Waiting()),
+		"conch_candidates":                          float64(m.Elections().Waiting() - m.Elections().WaitingAside()),
+		"conch_holder_disconnected_seconds":         longestDisconnect(m).Seconds(),
 		"conch_revision":                            float64(m.Store().Revision()),
 		"conch_compacted_revision":                  float64(m.Store().Compacted()),
 		"conch_records_examined_total":              float64(m.Store().Examined()),
@@ -125,6 +127,15 @@ func (c *Cell) readLoopValues(m *machine.Machine) map[string]float64 {
 		"conch_outbox_bytes":                        float64(f.Unwritten),
 		"conch_raft_proposals_total":                float64(s.Proposals),
 	}
+}
+
+// longestDisconnect returns the longest time for which a holder or leader has been disconnected, or 0.
+func longestDisconnect(m *machine.Machine) time.Duration {
+	longest := warnings.DisconnectedSessions(m, 1)
+	if len(longest) == 0 {
+		return 0
+	}
+	return time.Duration(m.DisconnectedFor(longest[0])) * time.Microsecond
 }
 
 // cellFailed is exported only for cells other than the default cell, whose failure stops the node.

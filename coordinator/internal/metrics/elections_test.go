@@ -29,6 +29,7 @@ func TestElectionMetricsShowLeadersAndCandidatesUpToSeriesLimit(t *testing.T) {
 	}
 	node.Campaign(&api.CampaignRequest{Name: "led"})
 	node.Campaign(&api.CampaignRequest{Name: "led"})
+	node.Disconnect(node.Campaign(&api.CampaignRequest{Name: "led"}))
 	node.End(node.Campaign(&api.CampaignRequest{Name: "abandoned"}).Session)
 	lost := node.Campaign(&api.CampaignRequest{Name: "delayed", LockDelayMs: 3_600_000})
 	node.Campaign(&api.CampaignRequest{Name: "delayed"})

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/certs"
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
 	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/sessions"
 )
 
 const (
@@ -23,23 +24,25 @@ const (
 
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
-	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// link, client-ca, zone, zone-name, leader-changes, job-quota, job, election, denied or monitoring.
-	Kind        string `json:"what"`
-	Name        string `json:"name,omitempty"` // the node, lock, election or job
-	Cell        string `json:"-"`              // set only for a problem from the health check
-	Host        string `json:"host,omitempty"` // the holder's host
-	Since       int64  `json:"since,omitempty"`
-	Expiry      int64  `json:"ends,omitempty"`  // when the session or certificate expires
-	TypicalHold int64  `json:"usual,omitempty"` // in milliseconds
-	Waiting     int    `json:"waiting,omitempty"`
-	NextHost    string `json:"next,omitempty"` // the first waiter's host
-	Term        uint64 `json:"term,omitempty,string"`
+	// Kind is node, disk, differs, clock, certificate, quota, memory, held, disconnected, expiring, lost, cell, vote, frontend,
+	// plaintext, link, client-ca, zone, zone-name, leader-changes, job-quota, job, election, denied or monitoring.
+	Kind        string      `json:"what"`
+	Name        string      `json:"name,omitempty"` // the node, lock, election or job
+	Cell        string      `json:"-"`              // set only for a problem from the health check
+	Host        string      `json:"host,omitempty"` // the holder's host
+	Since       int64       `json:"since,omitempty"`
+	Expiry      int64       `json:"ends,omitempty"`  // when the session or certificate expires
+	TypicalHold int64       `json:"usual,omitempty"` // in milliseconds
+	Waiting     int         `json:"waiting,omitempty"`
+	NextHost    string      `json:"next,omitempty"` // the first waiter's host
+	Term        uint64      `json:"term,omitempty,string"`
+	IsElection  bool        `json:"election,omitempty"` // Name is an election; set only for the kind disconnected
+	Session     sessions.ID `json:"-"`                  // set only for the kind disconnected
 	// FailureTolerance is how many more voters may fail without a loss of quorum.
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
 	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for a failed
-	// leader, for failing elections, for shards, for CAs, and for memory that another cell uses.
+	// leader, for failing elections, for shards, for disconnected holders, for CAs, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 	// Advice is the consequence or the remedy. The web UI sets it, and shows it if there is no Text.
 	Advice string `json:"advice,omitempty"`
@@ -75,6 +78,7 @@ type Lock struct {
 // SilentHolder is a holder whose session has missed keep-alives.
 type SilentHolder struct {
 	Lock
+	Session               sessions.ID
 	LastKeepAlive, Expiry int64
 }
 
@@ -94,12 +98,13 @@ type State struct {
 	// Problems come from the health check of all cells.
 	Problems []*api.Look
 	// Locks are the candidates for overdue locks: the most contended and the longest held. A lock may occur twice.
-	Locks         []Lock
-	SilentHolders []SilentHolder
-	Elections     []LeaderlessElection
-	ShardGroups   []ShardGroup
-	FailedTerms   failedterms.Report
-	Denials       []denials.Denial
+	Locks               []Lock
+	SilentHolders       []SilentHolder
+	DisconnectedHolders []DisconnectedHolder // the longest disconnected first
+	Elections           []LeaderlessElection
+	ShardGroups         []ShardGroup
+	FailedTerms         failedterms.Report
+	Denials             []denials.Denial
 	// Jobs is the result of [ForJobs] and [ForUnmonitoredJobs].
 	Jobs []Warning
 	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
@@ -127,7 +132,12 @@ func Find(s State) []Warning {
 			})
 		}
 	}
+	disconnected := forDisconnectedHolders(s.Status.GetCell(), s.DisconnectedHolders, s.NowMillis)
+	list = append(list, disconnected...)
 	for _, h := range s.SilentHolders {
+		if slices.ContainsFunc(disconnected, func(w Warning) bool { return w.Session == h.Session }) {
+			continue
+		}
 		list = appendOnce(list, Warning{
 			Kind:     "expiring",
 			Name:     h.Name,

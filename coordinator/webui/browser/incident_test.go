@@ -2,15 +2,14 @@ package browser
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
-	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/poll"
 )
 
@@ -113,14 +112,10 @@ func TestSilentCandidateIsShownAndNeverPreselected(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.lockSilently("deploy")
-	program, _ := binary() // newUIHarness has checked the error.
-	standby := exec.CommandContext(t.Context(), program, "--endpoints", w.nodes.Nodes()[0].Endpoint,
-		"elect", "primary", "--ttl=1m", "--label=host=db-2", "--value=second")
-	standby.SysProcAttr = cluster.ProcessAttributes()
+	standby := w.startConch("elect", "primary", "--ttl=1m", "--label=host=db-2", "--value=second")
 	tab := w.openTab(0, "#/election/primary", desktop)
-	w.runSteps(standby.Start, waitForText(tab, "1 candidate waiting"))
-	w.runSteps(standby.Process.Kill)
-	_ = standby.Wait() // It reports the signal.
+	w.runSteps(waitForText(tab, "1 candidate waiting"))
+	w.runSteps(func() error { return standby.Signal(syscall.SIGSTOP) }) // As with a dead machine, the connection stays open.
 	alive := w.openSession("db-3")
 	go func() { _, _ = alive.Campaign(t.Context(), "primary", nil, sdk.WithLabels(hostLabels("db-3"))) }() // ends with the test
 	w.runSteps(

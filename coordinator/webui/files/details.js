@@ -1,7 +1,7 @@
 // The views of an election, a session and a host. That of a lock is in lock.js.
 
 /** @import { Column, Contact, Has, SessionFact, View, Waiter } from './types.js' */
-import { contactColour, lastHeard } from './contact.js';
+import { contactColour, lastHeard, passedOver } from './contact.js';
 import { html, nothing } from './html.js';
 import { owner } from './links.js';
 import { claimLink, electionTable, lockTable, sessionTable } from './lists.js';
@@ -33,13 +33,13 @@ export function election(v) {
   if (e?.name !== name) return title(v);
   const candidates = [...v.picture.tables.queue?.rows.values() ?? []];
   const transfer = () => askTransfer(v, e, candidates);
-  const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate' : 'candidates'} waiting.` : 'No candidates waiting.';
+  const stand = e.waiting ? `${count(e.waiting)} ${e.waiting === 1 ? 'candidate' : 'candidates'} waiting.` : `No ${e.aside ? 'connected ' : ''}candidates waiting.`;
   return html`${title(v, e.found ? `term ${e.term}` : '')}
     <p class="answer">${e.session ? html`Led by <b>${owner(v, e)}</b> for <b>${lasting(v.now - (e.since ?? 0))}</b>, since ${moment(e.since ?? 0, v.now)}, with fencing token ${e.token}. ${contact(v, e)}`
-      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${awaitedSentence(v, e)}`} ${stand}</p>${delayButton(v, 'election', e)}
+      : html`<b class=${e.lost ? 'amber' : ''}>No leader.</b>${awaitedSentence(v, e)}`} ${stand}${passedOver(e, 'candidate')}</p>${delayButton(v, 'election', e)}
     ${e.value ? html`<p class="answer">Value: <code>${e.value}</code></p>` : nothing}
-    ${v.acts && e.may && e.session && candidates.length ? html`<p class="act"><button class="button" @click=${transfer}>Transfer leadership…</button></p>` : nothing}
-    ${stoppingTable(v, 'election', e)}${e.waiting ? html`<h2>Candidates</h2>${queue(v, candidacy)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
+    ${v.acts && e.may && e.session && e.waiting ? html`<p class="act"><button class="button" @click=${transfer}>Transfer leadership…</button></p>` : nothing}
+    ${stoppingTable(v, 'election', e)}${e.waiting || e.aside ? html`<h2>Candidates</h2>${queue(v, candidacy)}${first(v, 'queue')}` : nothing}${past(v, 'Led')}
     ${commands(v, [
     ['Watch leader changes', conch(v, 'elections observe', name)], ['Show the history', conch(v, 'elections history', name)],
     !!e.session && e.may && ['Make the leader resign', conch(v, 'elections resign', name, `--token ${e.token}`)],

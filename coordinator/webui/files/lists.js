@@ -1,7 +1,7 @@
 // The views that are lists: locks, elections, sessions and nodes.
 
 /** @import { Column, Contact, Election, Has, KeyLock, Lock, Node, Session, ShardGroup, View } from './types.js' */
-import { contactColour, lastHeard } from './contact.js';
+import { contactColour, disconnectedFor, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { unguarded } from './head.js';
 import { electionLink, hostLink, lockLink, owner, sessionLink } from './links.js';
@@ -18,13 +18,16 @@ export const heldVeryLong = (v, l) => (l.long && v.now > l.long ? 'amber' : '');
 /** @param {Lock} l */
 export const mode = (l) => (l.capacity ? `${l.used ?? 0} of ${l.capacity} permits` : l.mode);
 
-/** Marks a client that has missed keep-alives. @param {Contact} c */
-const overdue = (c) => (c.ends ? html` <b class="amber">(keep-alive overdue)</b>` : nothing);
+/** Marks a client that is disconnected, or has missed keep-alives. @param {View} v @param {Contact} c */
+const contactNote = (v, c) => (c.disconnected || c.ends ? html` <b class="amber">(${disconnectedFor(v, c) || 'keep-alive overdue'})</b>` : nothing);
+
+/** @param {Lock} l */
+const waiterCount = ({ waiting = 0, aside }) => (aside ? `${count(waiting)} (+${count(aside)} disconnected)` : waiting ? count(waiting) : '');
 
 /** Who holds a lock. @param {View} v @param {Lock} l */
 export function holders(v, l) {
   if (!l.holders) return html`<b class="amber">none${awaited(v, l)}</b>`;
-  return html`${owner(v, l)}${overdue(l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
+  return html`${owner(v, l)}${contactNote(v, l)}${l.holders > 1 ? ` and ${count(l.holders - 1)} more` : ''}`;
 }
 
 /** @param {View} v @returns {Record<string, Column<Lock>>} */
@@ -39,7 +42,7 @@ const ofLock = (v) => ({
   mode: { head: 'Mode', optional: true, class: 'rest spare', show: (l) => (l.mode === 'exclusive' ? '' : mode(l)) },
   since: { head: 'Held for', order: 'since', class: 'right top', mark: (l) => heldVeryLong(v, l), show: (l) => l.since && lasting(v.now - l.since) },
   usual: { head: 'Typical hold', optional: true, class: 'right quiet rest', show: (l) => l.usual && took(l.usual) },
-  waiting: { head: 'Waiting', order: 'waiting', class: 'right low', label: 'waiting', show: (l) => l.waiting && count(l.waiting) },
+  waiting: { head: 'Waiting', order: 'waiting', class: 'right low', label: 'waiting', show: waiterCount },
   first: { head: 'Longest wait', order: 'first', class: 'right rest spare', show: (l) => l.first && lasting(v.now - l.first) },
   token: { head: 'Token', class: 'right quiet rest spare', show: (l) => l.token },
 });
@@ -89,7 +92,7 @@ export const lockTable = (v) => live(v, 'locks', 'Locks', Object.values(ofLock(v
 export const locks = (v) => html`<h1 class="hidden">Locks</h1>${lockTable(v)}${whole(v, 'locks')}${keyLocks(v)}`;
 
 /** @param {View} v @param {Election} e */
-const leader = (v, e) => (e.session ? html`${owner(v, e)}${overdue(e)}`
+const leader = (v, e) => (e.session ? html`${owner(v, e)}${contactNote(v, e)}`
   : html`<b class=${e.lost ? 'amber' : 'quiet'}>none${awaited(v, e)}</b>`);
 
 /** @param {View} v @returns {Record<string, Column<Election>>} */
@@ -102,11 +105,11 @@ const ofElection = (v) => ({
   token: { head: 'Token', class: 'right quiet rest spare', show: (e) => e.token },
   next: {
     head: 'Candidates', class: 'full wrap', label: 'candidates',
-    show: (e) => e.next && html`${e.next.map((c, i) => html`${i ? ', ' : ''}${owner(v, c)}${overdue(c)}`)}${(e.waiting ?? 0) > e.next.length ? ', …' : ''}`,
+    show: (e) => e.next && html`${e.next.map((c, i) => html`${i ? ', ' : ''}${owner(v, c)}${contactNote(v, c)}`)}${(e.waiting ?? 0) + (e.aside ?? 0) > e.next.length ? ', …' : ''}`,
   },
   act: {
     head: html`<span class="hidden">Action</span>`, class: 'rest',
-    show: (e) => (v.acts && e.may && e.session && e.next?.length
+    show: (e) => (v.acts && e.may && e.session && e.waiting
       ? html`<button class="do" @click=${() => e.next && askTransfer(v, e, e.next)}
         aria-label="Transfer the leadership of ${e.name}">Transfer…</button>` : nothing),
   },

@@ -1,7 +1,7 @@
 // The page of a lock: who has it, whether that is normal, who is next, and how earlier ones ended.
 
 /** @import { Column, Holder, LockFact, Tenure, View, Wait, Waiter } from './types.js' */
-import { contactColour, contactColumn, lastHeard } from './contact.js';
+import { contactColour, contactColumn, lastHeard, passedOver } from './contact.js';
 import { html, nothing } from './html.js';
 import { otherLocks, owner, sessionLink } from './links.js';
 import { heldVeryLong, holders, mode } from './lists.js';
@@ -43,7 +43,7 @@ function answer(v, l) {
     ? html`Held by <b>${holders(v, l)}</b>${held < 1000 ? ', just acquired' : html` for <b class=${heldVeryLong(v, l)}>${lasting(held)}</b>, since ${moment(l.since ?? 0, v.now)}`}.`
     : html`<b>${l.delayed || l.stopping ? 'Not held.' : 'Free.'}</b> ${lastEnd(v)}${awaitedSentence(v, l)}`}
     ${l.usual ? `Typical hold time: ${took(l.usual)}.` : ''}
-    ${l.waiting ? html`<b>${count(l.waiting)}</b> waiting (longest ${lasting(v.now - (l.first ?? 0))}).` : 'No waiters.'}</p>`;
+    ${l.waiting ? html`<b>${count(l.waiting)}</b> waiting (longest ${lasting(v.now - (l.first ?? 0))}).` : `No ${l.aside ? 'connected ' : ''}waiters.`}${passedOver(l, 'waiter')}</p>`;
 }
 
 /** What a holder waits for itself. @param {View} v @param {Wait} w */
@@ -70,7 +70,7 @@ function held(v, l) {
   const columns = [
     ...person(v).filter((c) => !c.optional || c === identity), // the other optional columns are labels
     {
-      head: 'State', class: 'sub wrap', mark: (h) => (h.ends ? 'amber' : ''),
+      head: 'State', class: 'sub wrap', mark: (h) => (h.ends || h.disconnected ? 'amber' : ''),
       show: (h) => html`${liveness(v, h)}${h.until ? `, hold limit in ${lasting(h.until - v.now)}` : ''}${h.with?.length ? html`, acquired together with ${otherLocks(h)}` : nothing}${h.kept ? ', cached' : ''}${h.value ? `, value ${h.value}` : ''}${h.waits?.map((w) => awaits(v, w))}`,
     },
     { head: 'Permits', optional: true, class: 'right rest', show: (h) => h.permits },
@@ -113,7 +113,7 @@ export function queue(v, terms) {
   const [first, ...others] = /** @type {Column<Waiter>[]} */ (person(v));
   /** @type {Column<Waiter>[]} */
   const columns = [
-    { ...first, show: (w) => html`<span class="place">${place.get(w)}</span>${first.show(w)}` }, ...others, ...terms, contactColumn(v),
+    { ...first, show: (w) => html`<span class="place">${w.aside ? '–' : place.get(w)}</span>${first.show(w)}` }, ...others, ...terms, contactColumn(v),
     { head: 'Wait time', class: 'right top', show: (w) => lasting(v.now - w.since) },
     { head: 'Times out', optional: true, class: 'quiet sub', label: 'times out', show: (w) => w.deadline && `in ${lasting(w.deadline - v.now)}` },
   ];
@@ -167,7 +167,7 @@ export function lock(v) {
   const l = v.picture.lock, { name } = v.route;
   if (l?.name !== name) return title(v);
   return html`${title(v, l.found ? mode(l) : '')}${answer(v, l)}${delayButton(v, 'lock', l)}
-    ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting ? html`<h2>Queue</h2>${queue(v, request)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
+    ${held(v, l)}${stoppingTable(v, 'lock', l)}${l.waiting || l.aside ? html`<h2>Queue</h2>${queue(v, request)}${pages(v, 'queue')}` : nothing}${past(v, 'Held')}
     ${commands(v, [
     ['Watch this lock', conch(v, 'locks watch', name)], ['Show the history', conch(v, 'locks history', name)],
     !!l.mayAcquire && !name.startsWith('-') && ['Hold the lock until Ctrl-C', conch(v, 'lock', name)],

@@ -35,6 +35,7 @@ const kinds = {
     word: 'long hold', colour: 'amber', view: 'lock',
     says: (v, l) => `Held${l.host ? ` by ${l.host}` : ''} for ${lasting(v.now - (l.since ?? 0))} (typically ${took(l.usual ?? 0)}). ${l.waiting ? `${count(l.waiting)} waiting.` : ''}`,
   },
+  disconnected: { word: 'disconnected', colour: 'amber', view: 'lock', says: (_, l) => l.text },
   expiring: {
     word: 'session expiring', colour: 'amber', view: 'lock',
     says: (v, l) => `No keep-alive from ${l.host || 'the holder'} for ${lasting(v.now - (l.since ?? 0))}. Its session expires in ${lasting((l.ends ?? 0) - v.now)}${
@@ -64,7 +65,7 @@ const whatAndWhere = (v) => [
   { head: 'Warning', mark: (l) => kinds[l.what]?.colour ?? 'red', show: (l) => html`<b>${nodeState(v, l) ? 'node unhealthy' : kinds[l.what]?.word ?? l.what}</b>` },
   {
     head: 'Resource', class: 'top wrap',
-    show: (l) => (kinds[l.what]?.view === 'lock' ? lockLink(l.name ?? '')
+    show: (l) => (kinds[l.what]?.view === 'lock' ? (l.election ? electionLink : lockLink)(l.name ?? '')
       : l.what === 'election' && !l.name ? html`<a class="name" href=${address({ view: 'elections' })}>elections</a>`
       : kinds[l.what]?.view === 'election' ? electionLink(l.name ?? '')
       : l.what === 'job' ? html`<a class="name" href=${address({ view: l.name ? 'job' : 'jobs', name: l.name })}>${l.name || 'jobs'}</a>`

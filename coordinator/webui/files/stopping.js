@@ -1,6 +1,7 @@
 // Former holders and leaders that keep their place until they have stopped.
 
 /** @import { Column, Delay, Stopping, View } from './types.js' */
+import { disconnectedFor } from './contact.js';
 import { html, nothing } from './html.js';
 import { hostLink } from './links.js';
 import { live } from './table.js';
@@ -15,7 +16,7 @@ const delayName = (d) => (d.restored ? 'wait after the restore' : d.minimumFrom 
 /** Says in a list what a lock or election without a holder waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
 export function awaited(v, x) {
   const { stopping: s, delayed } = x;
-  if (s) return `, ${host(s.labels, s.session)} is stopping (up to ${lasting(s.until - v.now)})`;
+  if (s) return `, ${host(s.labels, s.session)} is stopping (up to ${lasting(s.until - v.now)}${s.disconnected ? `, ${disconnectedFor(v, s)}` : ''})`;
   return delayed ? `, ${delayName(x)} ends in ${lasting(delayed - v.now)}` : '';
 }
 
@@ -48,6 +49,7 @@ export const stoppingTable = (v, kind, subject) => (v.picture.tables.stopping?.t
 /** @type {(...args: Parameters<typeof stoppingTable>) => Column<Stopping>[]} */
 const columns = (v, kind, { name, may }) => [
   { head: 'Host', class: 'wrap', show: who },
+  { head: 'State', optional: true, class: 'full wrap', mark: () => 'amber', show: (s) => disconnectedFor(v, s) },
   { head: 'Permits', optional: true, class: 'right rest', show: (s) => s.permits },
   { head: 'Last heard', class: 'sub', label: 'last heard', show: (s) => `${lasting(v.now - s.heard)} ago` },
   { head: 'Longest wait', class: 'right top', show: (s) => lasting(s.until - v.now) },

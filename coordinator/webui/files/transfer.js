@@ -14,10 +14,16 @@ import { count, host } from './words.js';
 /** A transfer goes to a session, which then leads with its first candidacy. @param {Candidate[]} candidates */
 const firstOfEachSession = (candidates) => candidates.filter((c, i) => candidates.findIndex((d) => d.session === c.session) === i);
 
-/** Opens the dialog. It never preselects a candidate that is overdue. @param {View} v @param {Election} election @param {Candidate[]} candidates */
-export const askTransfer = (v, election, candidates) => v.ask({ does: 'transfer', election, candidates, chosen: candidates.find((c) => !c.ends) });
+/**
+ * Opens the dialog. It offers only connected candidates, and never preselects one that is overdue.
+ * @param {View} v @param {Election} election @param {Candidate[]} waiting
+ */
+export function askTransfer(v, election, waiting) {
+  const candidates = waiting.filter((c) => !c.aside);
+  v.ask({ does: 'transfer', election, candidates, chosen: candidates.find((c) => !c.ends) });
+}
 
-/** Returns what the view now says about a candidate, which may have fallen silent since the dialog was opened. @param {Transfer} a @param {View} v @param {Candidate} c */
+/** Returns what the view now says about a candidate, which may have disconnected or fallen silent since the dialog was opened. @param {Transfer} a @param {View} v @param {Candidate} c */
 function latest({ election }, { picture: { tables } }, c) {
   return [...tables.queue?.rows.values() ?? tables.elections?.rows.get(election.name)?.next ?? []].find((d) => d.session === c.session) ?? c;
 }
@@ -52,11 +58,12 @@ function progress({ name, labels, session }, chosen, { picture }) {
 /** @param {Transfer} a @param {View} v @param {boolean} isConfirmed @returns {Question} */
 export function transferQuestion(a, v, isConfirmed) {
   const { election: e, chosen } = a, who = host(e.labels, e.session), heir = chosen ? host(chosen.labels, chosen.session) : 'The chosen candidate';
-  const isOverdue = !!chosen && !!latest(a, v, chosen).ends;
+  const { aside: isDisconnected, ends } = chosen ? latest(a, v, chosen) : {}, isOverdue = !!ends && !isDisconnected;
   return {
     verb: 'Transfer leadership', subject: e.name, title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
     forceLabel: isOverdue ? `Transfer to ${heir}, although its keep-alive is overdue` : undefined,
-    obstacle: !chosen ? 'Choose the next leader.' : isOverdue && !isConfirmed ? `${heir} may be down: choose another candidate, or tick the box.` : '',
+    obstacle: !chosen ? 'Choose the next leader.' : isDisconnected ? `${heir} is disconnected: choose another candidate.`
+      : isOverdue && !isConfirmed ? `${heir} may be down: choose another candidate, or tick the box.` : '',
     facts: [
       ['Current leader', html`${who} <code>${e.value}</code>`], ['Next leader', choice(a, v)],
       ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`],

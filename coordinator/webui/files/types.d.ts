@@ -11,29 +11,31 @@ export interface Cell {
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   quorumLoss?: string; spare: number; voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
 }
-/** When a session's client was last heard and, if its keep-alive is overdue, when the session expires. */
-export interface Contact { heard?: Time; ends?: Time }
+/** When a session's client was last heard; if its keep-alive is overdue, when the session expires; and since when it is disconnected. */
+export interface Contact { heard?: Time; ends?: Time; disconnected?: Time }
+/** How many connected clients wait, and how many more are disconnected and passed over. */
+export interface Queue { waiting?: number; aside?: number }
 /** The wait after the last holder. `minimumFrom` is when the lock delay ends, if a minimum hold time follows. */
 export interface Delay { delayed?: Time; delayToken?: string; minimumFrom?: Time; restored?: boolean }
-export interface Lock extends Delay {
+export interface Lock extends Delay, Queue {
   name: string; mode: string; capacity?: number; used?: number; holders?: number; session?: string; labels?: Labels; token?: string;
-  since?: Time; ends?: Time; waiting?: number; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
+  since?: Time; ends?: Time; disconnected?: Time; first?: Time; next?: string; usual?: number; long?: Time; kept?: boolean;
   expires?: Time; stopping?: Stopping;
 }
 /** A former holder or leader that keeps its place until it confirms its stop, or at the latest `until`. Force skips the time up to `deadline`. */
-export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; deadline: Time; until: Time }
+export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; disconnected?: Time; deadline: Time; until: Time }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean; mayAcquire?: boolean; waiter?: Waiter }
 export interface Holder extends Contact { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
-export interface Candidate extends Contact { session: string; labels: Labels | null; value?: string; priority?: number }
+export interface Candidate extends Contact { session: string; labels: Labels | null; value?: string; priority?: number; aside?: boolean }
 export interface Waiter extends Candidate {
   sequence: string; since: Time; deadline?: Time; identity?: string; mode?: string; permits?: number; with?: string[]; any?: boolean;
 }
-export interface Election extends Contact, Delay {
+export interface Election extends Contact, Delay, Queue {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
-  stopping?: Stopping; waiting?: number; next?: Candidate[]; heir?: string; may: boolean;
+  stopping?: Stopping; next?: Candidate[]; heir?: string; may: boolean;
 }
 export interface ShardGroup {
   name: string; shards: number; ownerless?: number; owners?: { host: string; shards: number }[]; others?: number;
@@ -51,7 +53,7 @@ export interface Node {
 }
 export interface Look {
   what: string; name?: string; host?: string; since?: Time; ends?: Time; usual?: number; waiting?: number; next?: string; term?: string;
-  free?: number; text?: string; advice?: string;
+  election?: boolean; free?: number; text?: string; advice?: string;
 }
 
 /** A job's summary, one of its runs and its active pause, as jobrows.go writes them. */

@@ -72,3 +72,18 @@ tests:
             exp_annotations: {summary: "Election left has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
           - exp_labels: {severity: warning, job: conch, name: reused}
             exp_annotations: {summary: "Election reused has no leader: check its candidates and their health checks. If it is retired, remove it with conch elections rm."}
+
+  - name: a leader that stays disconnected, crashes with the default TTL, and a cut-off node that reports a stale time
+    interval: 1m
+    input_series:
+      - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x10}
+      - {series: 'conch_raft_has_leader{job="conch", instance="n2"}', values: 0x10}
+      - {series: 'conch_holder_disconnected_seconds{job="conch", instance="n1"}', values: 12x4 30+60x5}
+      - {series: 'conch_holder_disconnected_seconds{job="conch", instance="n2"}', values: 90x10}
+    alert_rule_test:
+      - {alertname: ConchHolderDisconnected, eval_time: 5m, exp_alerts: []}
+      - alertname: ConchHolderDisconnected
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conch}
+            exp_annotations: {summary: "A holder or leader has been disconnected for over a minute: see conch status."}

@@ -385,6 +385,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some jobs{{ with $labels.cell }} in cell {{ . }}{{ end }} cannot fire an alert: see conch status."
+      - alert: ConchHolderDisconnected
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
+            (
+              conch_holder_disconnected_seconds * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) conch_holder_disconnected_seconds
+            ) unless on (job, namespace, instance, cell) conch_raft_has_leader == 0
+          ) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "A holder or leader{{ with $labels.cell }} in cell {{ . }}{{ end }} has been disconnected for over a minute: see conch status."
       - alert: ConchElectionFailing
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
