@@ -83,9 +83,12 @@ func newAuthHarness(tb testing.TB, mode rbac.Mode, role string) *cellHarness {
 // openSession opens a session that belongs to an identity.
 func (b *cellHarness) openSession(owner string) uint64 {
 	b.tb.Helper()
-	nonce := sessions.Nonce{}
+	return uint64(b.mustApplyOp(&machine.OpenSession{Nonce: sessionNonceOf(owner), TTL: 60_000, Opener: owner}).Session)
+}
+
+func sessionNonceOf(owner string) (nonce sessions.Nonce) {
 	copy(nonce[:], "n"+owner)
-	return uint64(b.mustApplyOp(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: owner}).Session)
+	return nonce
 }
 
 // loginAs opens a stream that presents the access token of an identity, or no token if identity is empty.
@@ -134,7 +137,7 @@ func missingPermission(r *api.Response) string {
 
 // authorizationRequests returns the requests of the golden table, with at least one request of each kind. A request with a
 // session occurs once for the sender's own session, and once for another identity's session.
-func authorizationRequests(mine, foreign, third uint64) (names []string, list []*api.Request) {
+func authorizationRequests(mine, foreign, third, dead uint64) (names []string, list []*api.Request) {
 	add := func(note string, q *api.Request) {
 		k, _ := kindOf(q)
 		names, list = append(names, strings.TrimSpace(k.Name+" "+note)), append(list, q)
@@ -238,6 +241,8 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	add("", &api.Request{Op: &api.Request_Authenticate{Authenticate: &api.AuthenticateRequest{Credential: tokenOf("me").Reveal()}}})
 	add("", &api.Request{Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "me", Password: "guess"}}})
 	add("foreign", &api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: third}}})
+	nonce := sessionNonceOf("dead")
+	add("foreign", &api.Request{Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Session: dead, Nonce: nonce[:]}}})
 	add("foreign", &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: foreign}}})
 	add("own", &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: mine}}})
 	return names, list
@@ -249,7 +254,7 @@ func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
 		mode := map[string]rbac.Mode{"off": rbac.Off, "trial": rbac.Trial, "on": rbac.On}[d.Cmd]
 		roles := []string{"anonymous", "none", "reader", "client", "operator", "admin"}
-		names, list := authorizationRequests(0, 0, 0)
+		names, list := authorizationRequests(0, 0, 0, 0)
 		checkComplete(t, list)
 		allowed := make([][]string, len(names))
 		for _, role := range roles {
@@ -268,7 +273,7 @@ func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 			if mode == rbac.Off {
 				owner = ""
 			}
-			_, list := authorizationRequests(b.openSession(owner), b.openSession("other"), b.openSession("third"))
+			_, list := authorizationRequests(b.openSession(owner), b.openSession("other"), b.openSession("third"), b.openSession("dead"))
 			var open []*stream
 			for i, q := range list {
 				st := b.newStream()

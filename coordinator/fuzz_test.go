@@ -345,6 +345,7 @@ func seedRequests() []*api.Request {
 		{Op: &api.Request_ChangeMember{ChangeMember: &api.ChangeMemberRequest{Change: 1, Node: "n4", Peer: "127.0.0.1:1"}}},
 		{Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: 2, Limit: 3}}},
 		{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: 1, Reason: "r"}}},
+		{Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Session: 1, Nonce: make([]byte, 16)}}},
 		{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: 1}}},
 	}
 }

@@ -288,11 +288,11 @@ func TestReattachedSessionLearnsWhichLocksAndCampaignsEnded(t *testing.T) {
 		away, heir := a.openSession(time.Minute), operator.openSession(time.Minute)
 		one := a.mustLead(away, 1, "e", "one")
 		lock := a.mustAcquire(away, 2, "l")
-		r := a.callCampaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"})
+		r := operator.callCampaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"})
 		if r.GetCampaign().GetState() != api.ClaimState_CLAIM_QUEUED {
 			t.Fatalf("the successor's campaign got %v, want CLAIM_QUEUED", r)
 		}
-		a.mustCall(&api.Request{
+		operator.mustCall(&api.Request{
 			Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: heir, Sequence: 2, Items: []*api.ClaimItem{{Name: "other"}}}},
 		})
 		q := campaignRequest(away, 3, "e", "again")

@@ -232,7 +232,10 @@ func (s *scriptRunner) runStep(t *testing.T, d *datadriven.TestData) {
 		s.clientNamed(arg()).stopsReading = false
 	case "leave":
 		c := s.clientNamed(arg())
-		s.runTurn(func() { s.server.service.Leave(&c.stream.Stream) })
+		s.runTurn(func() {
+			c.stream.ClosedByClient = true
+			s.server.service.Leave(&c.stream.Stream)
+		})
 	case "restored":
 		s.runTurn(s.server.onSnapshotRestored)
 	case "stop":

@@ -53,7 +53,10 @@ func TestRestoreRejectsCandidateWithDifferentAgingInterval(t *testing.T) {
 		if err := r.Election("a", record); err != nil {
 			t.Fatal(err)
 		}
-		err := r.Candidate(2, row)
+		if err := r.Candidate(2, row); err != nil {
+			t.Fatal(err)
+		}
+		err := r.Finish(2)
 		if want == "" && err != nil {
 			t.Errorf("restoring a candidate with aging interval %d returned the error %v, want no error", aging, err)
 		}

@@ -43,7 +43,8 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 	}
 	earliest := w.settings.epoch - 24*time.Hour.Milliseconds() // The first leader's clock may be wrong.
 	c.tokens.StartAbove(locks.Token(machine.Watermark(earliest)))
-	fifo := invariants.NewFIFOChecker(c.holders)
+	presence := invariants.NewPresenceChecker()
+	fifo := invariants.NewFIFOChecker(c.holders, presence)
 	waits := invariants.NewWaitChecker(c.holders)
 	predecessors := invariants.NewPredecessorChecker(c.tokens)
 	c.elections = invariants.NewElectionChecker(predecessors)
@@ -55,6 +56,7 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		{OnceOnly, &sessionChecker{w, c.lifetimes, waits}},
 		{OnceOnly, invariants.NewRetryChecker()},
 		{Tokens, c.tokens},
+		{FIFO, presence},
 		{FIFO, fifo},
 		{Timing, waits},
 		{Permitted, c.auth},

@@ -21,7 +21,8 @@
 // in one or both directions, flap, and partition the cell. Disks are slow or full, or fail to write or sync. The leader's
 // disk falls behind the commits, and then fails or loses power, alone or with all others (degradeLeaderDisk). While a node is
 // down, its disk is lost or corrupted (bits, sectors, file ends or whole files). Clocks drift and jump. Leadership is
-// transferred. Members are added, promoted, removed and replaced. Clients pause, vanish and retry requests. They open a new
+// transferred. Members are added, promoted, removed and replaced. Clients pause, vanish and retry requests. They are killed,
+// with and without a report of their death, and waiters lose their streams for a moment. They open a new
 // stream, to the same or another node, while the old stream is still being read. One fault connects all clients to the leader
 // and then isolates or pauses the leader, while two clients keep reading from it. [Fault] lists the faults, and [Situation]
 // lists the cases that a long run must cover.
@@ -77,9 +78,11 @@
 //   - The invariants of sessions, locks, elections and the store hold, and a lock's holders have compatible modes
 //     (StateChecker, HolderChecker).
 //   - Fencing tokens increase, including those of cached locks, and a claim never has two tokens (TokenChecker).
-//   - Locks are granted in FIFO order, except that a claim passes exactly the waiters that its caller's grants block.
-//     Callers that follow one lock order never get a deadlock error (FIFOChecker). No claim keeps waiting
-//     when it could be granted (WakeupChecker).
+//   - Locks are granted in FIFO order, except that a claim passes exactly the disconnected waiters, and the waiters that its
+//     caller's grants block. Callers that follow one lock order never get a deadlock error (FIFOChecker). No connected claim
+//     keeps waiting when it could be granted (WakeupChecker).
+//   - A session is marked as disconnected from a node's report until the next contrary report or keep-alive. Its waiting claims
+//     and candidates are not granted meanwhile (PresenceChecker).
 //   - A grant names the last tenure of its primary lock that was not cancelled (PredecessorChecker).
 //   - A try-lock waits for a cached lock until the caching client responds, and at most for the grace period (WaitChecker).
 //   - A claim waits as long as it requested. No claim waits behind a cached lock whose holder was not notified

@@ -115,6 +115,7 @@ func (c *client) claimIfIdle() {
 func (c *client) trackClaim(q sessions.Sequence, op machine.Op) {
 	c.waiting = q
 	c.maybeIntervene(q, op)
+	c.maybeInterruptClaim(q)
 	if c.rng.IntN(6) == 0 {
 		c.afterLocal(randomDuration(c.rng, time.Millisecond, 500*time.Millisecond), func() {
 			if c.waiting == q {

@@ -31,8 +31,16 @@ type openRequest struct {
 // properties.
 func (c *sessionChecker) Check(e *invariants.AppliedEntry) error {
 	for _, event := range e.Output.Events {
-		if event.Kind == machine.SessionOver && event.Why == locks.Expired {
-			c.checkExpiry(event.Session)
+		switch {
+		case event.Kind != machine.SessionOver || event.Why == locks.NotEnded:
+		case !e.ReportsDeath(event.Session):
+			if event.Why == locks.Expired {
+				c.checkExpiry(event.Session)
+			}
+		case event.Why != locks.Expired:
+			return fmt.Errorf("the death of session %d was reported, and the session ended as %v", event.Session, event.Why)
+		default:
+			c.w.cover(deathReported)
 		}
 	}
 	for _, r := range e.Responses {

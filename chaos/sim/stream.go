@@ -44,6 +44,8 @@ type stream struct {
 	running map[uint64]bool  // watches that have started and not ended
 	lag     lagCheck
 	newer   bool // its client has opened another one for its session at this node
+
+	endedByNode bool
 }
 
 // dial opens a stream to a node.
@@ -110,21 +112,27 @@ func (st *stream) toNode(do func()) {
 	})
 }
 
-// close abandons the stream. Messages that the client has already sent still arrive.
-func (st *stream) close() {
+// close abandons the stream. Messages that the client has already sent still arrive, and the node notices up to 2 s later.
+func (st *stream) close() { st.closeAfter(2 * time.Second) }
+
+// closeAfter is like close, and the node notices within the given time after the last message.
+func (st *stream) closeAfter(maxDelay time.Duration) {
 	if st.over {
 		return
 	}
 	st.over, st.early, st.calls = true, nil, map[uint64]*call{}
 	w := st.c.w
-	w.after(max(st.sent-w.now, 0)+randomDuration(w.net.rng, 0, 2*time.Second), st.detachFromService)
+	w.after(max(st.sent-w.now, 0)+randomDuration(w.net.rng, 0, maxDelay), st.detachFromService)
 }
 
 // detachFromService makes the service forget the stream.
 func (st *stream) detachFromService() {
 	st.ended = true
 	if st.at != nil && st.at.isRunning() {
-		st.at.Submit(service.Item{Run: func() { st.at.service.Leave(&st.Stream) }})
+		st.at.Submit(service.Item{Run: func() {
+			st.ClosedByClient = !st.endedByNode
+			st.at.service.Leave(&st.Stream)
+		}})
 	}
 }
 
@@ -186,6 +194,7 @@ func (st *stream) End(e *api.Error) {
 		return
 	}
 	st.c.w.cover(streamEnded)
+	st.endedByNode = true
 	if len(st.running) > 0 && e.Code == api.Code_UNAVAILABLE && e.RetryAfterMs != 0 {
 		st.c.w.cover(watcherEvicted)
 	}

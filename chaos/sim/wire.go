@@ -32,6 +32,9 @@ func requestOf(op machine.Op) (kind string, request any) {
 		if o.Why == locks.Ended {
 			return "end_session", &api.EndSessionRequest{Session: uint64(o.Session), Reason: o.Reason, By: o.By, Force: o.Force}
 		}
+		if o.DeadNonce != (sessions.Nonce{}) {
+			return "report_death", &api.ReportDeathRequest{Session: uint64(o.Session), Nonce: o.DeadNonce[:]}
+		}
 		return "close_session", &api.CloseSessionRequest{Session: uint64(o.Session)}
 	case *machine.Acquire:
 		q := &api.AcquireRequest{
@@ -172,6 +175,8 @@ func replyOf(c *call) (p machine.Reply, err error) {
 		result, p.Txn = x.Txn, &store.TxnResult{Succeeded: x.Txn.Succeeded}
 	case *api.Response_CloseSession:
 		result = x.CloseSession
+	case *api.Response_ReportDeath:
+		result = x.ReportDeath
 	case *api.Response_EndSession:
 		result = x.EndSession
 	case *api.Response_Release:

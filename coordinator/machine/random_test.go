@@ -56,7 +56,7 @@ func (w *entryGenerator) drawInt(n int, what string) int {
 func (w *entryGenerator) drawHeader() Header {
 	w.now += int64(w.drawInt(3, "millis")) * 40
 	if w.drawInt(40, "rise") == 0 {
-		w.level = max(w.level, min(w.maxLevel, []Level{w.maxLevel, 4, 5, 6}[w.drawInt(4, "level")]))
+		w.level = max(w.level, min(w.maxLevel, []Level{w.maxLevel, 4, 5, 6, 7}[w.drawInt(5, "level")]))
 	}
 	h := Header{
 		Level:           w.level,
@@ -172,6 +172,9 @@ func (w *entryGenerator) drawNewOp() Op {
 	if w.level >= 5 && len(w.granted) > 0 && w.drawInt(12, "handle") == 0 {
 		return w.handleOp()
 	}
+	if w.level >= 8 && w.drawInt(7, "presence") == 0 {
+		return w.drawPresence()
+	}
 	switch k := w.drawInt(34, "kind"); {
 	case k < 2 || w.opened == 0:
 		w.opened++
@@ -278,6 +281,19 @@ func (w *entryGenerator) drawNewOp() Op {
 
 // nonceOf returns the nonce of the nth request for a session.
 func nonceOf(n int) sessions.Nonce { return sessions.Nonce{0: byte(n), 15: byte(n>>8) + 1} }
+
+// drawPresence draws a report about the clients of some sessions, or about the death of a session. The nonce of that session is wrong
+// if an earlier request for a session failed.
+func (w *entryGenerator) drawPresence() Op {
+	if id := w.drawSession(); w.drawInt(8, "death") == 7 {
+		return &EndSession{Session: id, Why: locks.Closed, DeadNonce: nonceOf(int(id))}
+	}
+	o := &Presence{Connected: w.drawInt(3, "connected") == 2}
+	for range 1 + w.drawInt(3, "sessions") {
+		o.Sessions = append(o.Sessions, w.drawSession())
+	}
+	return o
+}
 
 // handleOp draws a renewal or release of a recent grant. The nonce is wrong if an earlier request for a session failed.
 func (w *entryGenerator) handleOp() Op {

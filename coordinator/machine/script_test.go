@@ -19,12 +19,13 @@ import (
 
 // TestStateMachineMatchesGoldenScripts runs testdata/*.txt. Each block is one step:
 //
-//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES together=N   must come first
+//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES together=N aside=N   starts a new machine
 //	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY] [starts]
 //	    (one entry of the log, followed by its commands, one on each line)
 //	    open NONCE ttl=MS [label=KEY:VALUE]
 //	    lease NONCE ttl=MS [id=SESSION]
-//	    close SESSION | end SESSION REASON [force]
+//	    close SESSION | died SESSION NONCE | end SESSION REASON [force]
+//	    disconnected SESSION… | connected SESSION…
 //	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [primary=INDEX]
 //	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
 //	    release SESSION SEQUENCE LOCK TOKEN [acked=N] [ended]
@@ -87,9 +88,10 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 		s.limits = Limits{
 			Sessions: intArgument(d, "sessions"), Claims: intArgument(d, "claims"),
 			ClaimsOfSession: intArgument(d, "of-session"), Waiters: intArgument(d, "waiters"), Audit: intArgument(d, "audit"),
-			Together: intArgument(d, "together"), Store: store.Options{QuotaBytes: int64(intArgument(d, "quota"))},
+			Together: intArgument(d, "together"), Aside: intArgument(d, "aside"),
+			Store: store.Options{QuotaBytes: int64(intArgument(d, "quota"))},
 		}
-		s.m = New(s.limits)
+		s.m, s.index = New(s.limits), 0
 		return ""
 	case "entry":
 		return s.applyEntry(d)
@@ -159,6 +161,7 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 	}
 	b := h.Append(nil)
 	first := s.n
+	isReport := map[uint64]bool{}
 	for _, line := range slices.Repeat(strings.Split(strings.TrimSpace(d.Input), "\n"), max(1, intArgument(d, "repeat"))) {
 		line = strings.TrimSpace(line)
 		if line == "" {
@@ -169,7 +172,9 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 			b = append(b, 0, 0, 0, 3, 99, 1, byte(s.n))
 			continue
 		}
-		b = Command{Origin: 1, Request: s.n, Sender: from, Op: parseOp(strings.Fields(line))}.Append(b)
+		op := parseOp(strings.Fields(line))
+		_, isReport[s.n] = op.(*Presence)
+		b = Command{Origin: 1, Request: s.n, Sender: from, Op: op}.Append(b)
 	}
 	s.index++
 	s.m.Begin()
@@ -182,6 +187,10 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 	}
 	var l strings.Builder
 	for _, r := range out.Results {
+		if isReport[r.Request] && r.Reply.Code == OK {
+			fmt.Fprintf(&l, "%d: %d handled\n", r.Request-first, r.Reply.Number)
+			continue
+		}
 		fmt.Fprintf(&l, "%d: %s\n", r.Request-first, formatReply(r.Reply))
 	}
 	for _, e := range out.Events {
@@ -242,6 +251,16 @@ func parseOp(words []string) Op {
 		return op
 	case "close":
 		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Closed}
+	case "died":
+		op := &EndSession{Session: sessions.ID(at(1)), Why: locks.Closed}
+		copy(op.DeadNonce[:], w[2])
+		return op
+	case "disconnected", "connected":
+		op := &Presence{Connected: w[0] == "connected"}
+		for _, id := range w[1:] {
+			op.Sessions = append(op.Sessions, sessions.ID(parseNumber(id)))
+		}
+		return op
 	case "end":
 		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Ended, Reason: strings.Join(w[2:], " "), Force: force}
 	case "acquire":
@@ -444,11 +463,22 @@ func formatEvent(e Event) string {
 	return strings.TrimSpace(fmt.Sprintf("over, %v; revision %d %s", e.Why, e.Revision, e.Reason))
 }
 
+func describeWait(c *locks.Claim) string {
+	if c.IsAside() {
+		return "is set aside"
+	}
+	return "waits"
+}
+
 func (s *scriptRunner) formatState() string {
 	var l strings.Builder
 	fmt.Fprintf(&l, "cluster time %d ms, revision %d, token %d\n", s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
 	for _, x := range s.m.SessionsAfter(0, 100) {
-		fmt.Fprintf(&l, "session %d: %d of %d ms left\n", x.ID, x.Remaining(s.m.Now())/sessions.Millisecond, x.TTL/sessions.Millisecond)
+		fmt.Fprintf(&l, "session %d: %d of %d ms left", x.ID, x.Remaining(s.m.Now())/sessions.Millisecond, x.TTL/sessions.Millisecond)
+		if d := s.m.DisconnectedFor(x.ID); d > 0 {
+			fmt.Fprintf(&l, ", disconnected for %d ms", d/sessions.Millisecond)
+		}
+		l.WriteByte('\n')
 	}
 	held, err := s.m.Store().Range(store.Query{Space: store.Locks, Key: store.Everything, End: store.Everything})
 	if err != nil {
@@ -473,7 +503,7 @@ func (s *scriptRunner) formatState() string {
 	}
 	for _, n := range s.m.Locks().Names(func(locks.Name) bool { return true }) {
 		s.m.Locks().Get(n).Waiters(func(c *locks.Claim, it locks.Item) bool {
-			fmt.Fprintf(&l, "lock %s: claim %d of session %d waits\n", n, c.ID.Sequence, c.ID.Session)
+			fmt.Fprintf(&l, "lock %s: claim %d of session %d %s\n", n, c.ID.Sequence, c.ID.Session, describeWait(c))
 			return true
 		})
 	}
@@ -495,8 +525,8 @@ func (s *scriptRunner) formatState() string {
 		}
 		l.WriteByte('\n')
 		for _, c := range v.Standing {
-			fmt.Fprintf(&l, "election %s: %d. claim %d of session %d waits, priority %d\n",
-				v.Name, c.Position, c.ID.Sequence, c.ID.Session, c.Effective)
+			fmt.Fprintf(&l, "election %s: %d. claim %d of session %d %s, priority %d\n",
+				v.Name, c.Position, c.ID.Sequence, c.ID.Session, describeWait(c.Claim), c.Effective)
 		}
 		return true
 	})

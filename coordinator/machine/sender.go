@@ -52,6 +52,9 @@ func eachOwnedSession(op Op, f func(sessions.ID)) {
 	if id := op.Owner(); id != 0 {
 		f(id)
 	}
+	if o, ok := op.(*EndSession); ok && o.reportsDeath() {
+		f(o.Session)
+	}
 	if o, ok := op.(*Txn); ok {
 		eachOp(&o.Txn, func(x *store.Op) {
 			if x.Put != nil && x.Put.Session != 0 {

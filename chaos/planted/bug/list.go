@@ -111,6 +111,14 @@ const (
 	KeepAliveHidesLoss
 	ClosedBeforeStop
 
+	// Disconnected sessions.
+
+	AsideNotStored
+	FreeElectionKept
+	GrantedBeforeAllMoved
+	ReturnNotAnnounced
+	MarkNotContradicted
+
 	// Elections.
 
 	TermNotCounted
@@ -331,6 +339,12 @@ var bugs = [...]struct{ name, breaks string }{
 	LateConfirmationFrees:    {"late-confirmation-frees", "a late confirmation frees the place of a later holder"},
 	KeepAliveHidesLoss:       {"keep-alive-hides-loss", "the response to a keep-alive does not report a lost grant"},
 	ClosedBeforeStop:         {"closed-before-stop", "a client that gives up its session closes it while a holder still works"},
+
+	AsideNotStored:        {"aside-not-stored", "a snapshot returns the claims of disconnected sessions to their queues"},
+	FreeElectionKept:      {"free-election-kept", "a free election with disconnected candidates keeps its term in memory"},
+	GrantedBeforeAllMoved: {"granted-before-all-moved", "a lock goes to a waiter that the same command is about to set aside"},
+	ReturnNotAnnounced:    {"return-not-announced", "the holder of a cached lock is not told of a waiter that has returned"},
+	MarkNotContradicted:   {"mark-not-contradicted", "a session that has a stream stays marked until its next keep-alive"},
 
 	TermNotCounted:   {"term-not-counted", "a new leader begins no new term"},
 	AnybodyIsLeader:  {"anybody-is-leader", "a session that is not the leader can set the value, resign or transfer"},

@@ -7,6 +7,7 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
 )
 
 // The situations that this file counts.
@@ -54,8 +55,9 @@ type AppliedEntry struct {
 	Grants     []*machine.ClaimState // from replies and events, in token order
 	Situations []coverage.Situation  // the situations that the entry covered
 
-	lockRecords        []lockRecord   // set by HolderChecker
-	capacityRejections [][]locks.Item // set by FIFOChecker: the waiting claims that were rejected for their capacity
+	presenceChanges    []presenceChange // set by PresenceChecker
+	lockRecords        []lockRecord     // set by HolderChecker
+	capacityRejections [][]locks.Item   // set by FIFOChecker: the waiting claims that were rejected for their capacity
 }
 
 // NewAppliedEntry describes the entry with the given commands, which m has applied with the output out.
@@ -98,6 +100,19 @@ func (e *AppliedEntry) addResponse(c Command, reply machine.Reply) {
 
 // cover records that the entry covered a situation.
 func (e *AppliedEntry) cover(s coverage.Situation) { e.Situations = append(e.Situations, s) }
+
+// ReportsDeath reports whether a command of the entry has ended a session because its processes had died.
+func (e *AppliedEntry) ReportsDeath(id sessions.ID) bool {
+	return slices.ContainsFunc(e.Responses, func(r *Response) bool {
+		o, ok := r.Op.(*machine.EndSession)
+		return ok && o.Session == id && o.DeadNonce != sessions.Nonce{} && r.succeeded() && !r.Reply.WithoutSession
+	})
+}
+
+// isGrantOfWaiter reports whether one of the entry's grants went to a claim that had been queued.
+func (e *AppliedEntry) isGrantOfWaiter(g *machine.ClaimState) bool {
+	return slices.ContainsFunc(e.Output.Events, func(x machine.Event) bool { return x.Reply != nil && x.Reply.Claim == g })
+}
 
 // validResponses yields the responses to all requests that do not reuse the sequence number of a different request.
 func (e *AppliedEntry) validResponses(yield func(*Response) bool) {

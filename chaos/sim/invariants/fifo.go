@@ -1,6 +1,7 @@
 package invariants
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,30 +16,36 @@ var (
 	AnyOfGrantedAfterWaiting      = coverage.Register("one of several locks granted after waiting")
 	NestedClaimPassed             = coverage.Register("claim under a grant passed blocked waiters")
 	NestedClaimPassedAfterWaiting = coverage.Register("claim under a grant passed blocked waiters after waiting")
+	DisconnectedWaiterPassed      = coverage.Register("lock granted past a disconnected waiter")
 	severalGranted                = coverage.Register("several locks granted at once")
 )
 
-// FIFOChecker checks that locks are granted in the order in which the claims were accepted. The exception is a nested claim, which
-// passes the waiters that its caller's grants block. The checker builds its own queues, and does not read the state machine's.
+// FIFOChecker checks that locks are granted in the order in which the claims were accepted. There are two exceptions: every claim
+// passes the waiters that are set aside, and a nested claim passes the waiters that its caller's grants block. The checker builds its
+// own queues, and does not read the state machine's.
 //
-// It must follow RetryChecker and precede HolderChecker, because it needs the holders from before the entry.
+// It must follow RetryChecker and PresenceChecker, and precede HolderChecker, because it needs the holders from before the entry.
 type FIFOChecker struct {
-	holders *HolderChecker
+	holders  *HolderChecker
+	presence *PresenceChecker
 
 	ending map[sessions.ID]bool           // sessions that have ended and may still have claims
 	known  map[locks.ClaimID]bool         // all claims that were ever accepted
 	open   map[locks.ClaimID][]locks.Item // the claims that are still waiting
 	anyOf  map[locks.ClaimID]bool         // the claims that ask for any one of their locks
-	queues map[locks.Name][]locks.ClaimID
+	aside  map[locks.ClaimID]bool         // the open claims that are set aside
+	queues map[locks.Name][]locks.ClaimID // the open claims that are not set aside
 
 	graphClaims    []*graphClaim // the claims that have waited during the current entry, in order of acceptance
 	graphClaimByID map[locks.ClaimID]*graphClaim
 }
 
 // NewFIFOChecker returns a checker for an empty log.
-func NewFIFOChecker(holders *HolderChecker) *FIFOChecker {
+func NewFIFOChecker(holders *HolderChecker, presence *PresenceChecker) *FIFOChecker {
 	return &FIFOChecker{
 		holders:        holders,
+		presence:       presence,
+		aside:          map[locks.ClaimID]bool{},
 		ending:         map[sessions.ID]bool{},
 		known:          map[locks.ClaimID]bool{},
 		open:           map[locks.ClaimID][]locks.Item{},
@@ -57,7 +64,7 @@ func (f *FIFOChecker) Check(e *AppliedEntry) error {
 	for r := range e.validResponses {
 		switch o := r.Op.(type) {
 		case *machine.Acquire:
-			if err := f.checkAcquire(r, o); err != nil {
+			if err := f.checkAcquire(e, r, o); err != nil {
 				return err
 			}
 		case *machine.Cancel:
@@ -99,7 +106,7 @@ func (f *FIFOChecker) noteEndedSessions(e *AppliedEntry) {
 }
 
 // checkAcquire queues an accepted claim. All simulated clients follow one lock order, so a deadlock error is a violation.
-func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire) error {
+func (f *FIFOChecker) checkAcquire(e *AppliedEntry, r *Response, o *machine.Acquire) error {
 	if r.Reply.Code == machine.Deadlock {
 		return fmt.Errorf("claim %d of session %d keeps the lock order, and was refused as a deadlock", o.Sequence, o.Session)
 	}
@@ -111,7 +118,7 @@ func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire) error {
 	if !f.known[claim.ID] {
 		f.enqueueClaim(claim.ID, o.Items)
 		f.addToGraph(claim.ID, o)
-		r.aloneInQueue = len(f.queues[o.Items[0].Name]) == 1
+		r.aloneInQueue = len(f.queues[o.Items[0].Name]) == 1 && len(e.presenceChanges) == 0
 	}
 	if o.Any {
 		f.anyOf[claim.ID] = true
@@ -120,13 +127,19 @@ func (f *FIFOChecker) checkAcquire(r *Response, o *machine.Acquire) error {
 }
 
 func (f *FIFOChecker) checkGrants(e *AppliedEntry) error {
-	for _, g := range e.Grants {
+	return e.eachGrantInOrder(f.applyPresenceChange, func(g *machine.ClaimState) error {
+		if f.aside[g.ID] {
+			return fmt.Errorf("claim %v was granted while it was set aside", g.ID)
+		}
+		if f.passesClaimSetAside(g) {
+			e.cover(DisconnectedWaiterPassed)
+		}
 		if err := f.narrowToGrantedLock(g.ID, g.Names); err != nil {
 			return err
 		}
 		if f.promoteIfPassing(g.ID, f.holdersDuring(e.Grants)) {
 			e.cover(NestedClaimPassed)
-			if slices.ContainsFunc(e.Output.Events, func(x machine.Event) bool { return x.Reply != nil && x.Reply.Claim == g }) {
+			if e.isGrantOfWaiter(g) {
 				e.cover(NestedClaimPassedAfterWaiting)
 			}
 		}
@@ -136,8 +149,41 @@ func (f *FIFOChecker) checkGrants(e *AppliedEntry) error {
 		if len(g.Names) > 1 {
 			e.cover(severalGranted)
 		}
+		return nil
+	})
+}
+
+// applyPresenceChange takes the claims of a session out of their queues, or returns them to their places.
+func (f *FIFOChecker) applyPresenceChange(change presenceChange) {
+	byAcceptance := func(a, b locks.ClaimID) int { return cmp.Compare(f.presence.accepted[a], f.presence.accepted[b]) }
+	for id, items := range f.open {
+		if id.Session != change.session || f.aside[id] == f.presence.setsAside(change, id) {
+			continue
+		}
+		for _, x := range items {
+			if f.aside[id] {
+				i, _ := slices.BinarySearchFunc(f.queues[x.Name], id, byAcceptance)
+				f.queues[x.Name] = slices.Insert(f.queues[x.Name], i, id)
+			} else {
+				f.leaveQueue(id, x.Name)
+			}
+		}
+		if f.aside[id] {
+			delete(f.aside, id)
+		} else {
+			f.aside[id] = true
+		}
 	}
-	return nil
+}
+
+// passesClaimSetAside reports whether an earlier claim for the first lock of a grant is set aside.
+func (f *FIFOChecker) passesClaimSetAside(g *machine.ClaimState) bool {
+	for id := range f.aside {
+		if f.open[id][0].Name == g.Names[0] && f.presence.accepted[id] < f.presence.accepted[g.ID] {
+			return true
+		}
+	}
+	return false
 }
 
 // enqueueClaim adds an accepted claim to the queues of its locks, even if the claim is granted immediately.
@@ -195,6 +241,7 @@ func (f *FIFOChecker) removeClaim(id locks.ClaimID) {
 		f.leaveQueue(id, x.Name)
 	}
 	delete(f.open, id)
+	delete(f.aside, id)
 }
 
 // leaveQueue removes a claim from one queue.
@@ -230,6 +277,14 @@ func (f *FIFOChecker) addToGraph(id locks.ClaimID, o *machine.Acquire) {
 	}
 }
 
+// waitGraph returns the graph of the claims that are not set aside.
+func (f *FIFOChecker) waitGraph(holders func(locks.Name) []locks.Holder) waitGraph {
+	if len(f.aside) == 0 {
+		return waitGraph{f.graphClaims, holders}
+	}
+	return waitGraph{slices.DeleteFunc(slices.Clone(f.graphClaims), func(c *graphClaim) bool { return f.aside[c.id] }), holders}
+}
+
 // pruneGraph removes the claims that no longer wait from the wait graph.
 func (f *FIFOChecker) pruneGraph() {
 	if len(f.graphClaims) == len(f.open) {
@@ -247,10 +302,11 @@ func (f *FIFOChecker) pruneGraph() {
 // promoteIfPassing moves a granted claim to the head of each queue in which its caller's grants block all waiters ahead of the
 // claim. Replies and events do not show the exact order within an entry, so the graph has every waiter and holder of the entry.
 func (f *FIFOChecker) promoteIfPassing(id locks.ClaimID, holders func(locks.Name) []locks.Holder) (passed bool) {
-	c, g := f.graphClaimByID[id], waitGraph{f.graphClaims, holders}
+	c := f.graphClaimByID[id]
 	if c == nil || len(c.under) == 0 {
 		return false
 	}
+	g := f.waitGraph(holders)
 	for _, x := range f.open[id] {
 		if q := f.queues[x.Name]; q[0] != id && f.mayPass(&g, c, x.Name) {
 			f.leaveQueue(id, x.Name)

@@ -12,7 +12,7 @@ func TestFIFOCheckerDetectsGrantsOutOfQueueOrder(t *testing.T) {
 	id := func(n int) locks.ClaimID { return locks.ClaimID{Session: sessions.ID(n), Sequence: 1} }
 	a, b := locks.Item{Name: "a"}, locks.Item{Name: "b"}
 	begin := func() *FIFOChecker {
-		f := NewFIFOChecker(nil)
+		f := NewFIFOChecker(nil, NewPresenceChecker())
 		f.enqueueClaim(id(1), []locks.Item{a})
 		wantNoViolation(t, "an immediate grant", f.checkGrant(id(1)))
 		f.enqueueClaim(id(2), []locks.Item{a, b})
@@ -57,7 +57,7 @@ func TestFIFOCheckerLetsLockHolderOvertakeOnlyWaitersThatItBlocks(t *testing.T) 
 		"blocked by another grant": {[][]locks.Name{{"a", "c"}}, 2, false},
 		"only the second blocked":  {[][]locks.Name{{"c", "z"}, {"a", "c"}}, 1, false},
 	} {
-		f := NewFIFOChecker(nil)
+		f := NewFIFOChecker(nil, NewPresenceChecker())
 		accept := func(id locks.ClaimID, o *machine.Acquire, names ...locks.Name) {
 			for _, n := range names {
 				o.Items = append(o.Items, locks.Item{Name: n})

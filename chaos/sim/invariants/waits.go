@@ -2,6 +2,7 @@ package invariants
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
 	"github.com/conch-lock/conch/coordinator/machine"
@@ -134,6 +135,10 @@ func (c *WaitChecker) checkResponse(e *AppliedEntry, r *Response) error {
 			e.cover(GraceEnded)
 			c.endGrace(c.cachedBy[o.Claim], true)
 		}
+	case *machine.Presence:
+		if !o.Connected {
+			c.detachGraces(o.Sessions[:r.Reply.Number])
+		}
 	case *machine.OpenSession:
 		if r.succeeded() && o.Opener != "" {
 			r.waitingClaims = c.WaitingClaims(r.Reply.Session)
@@ -238,6 +243,17 @@ func (c *WaitChecker) endGrace(n locks.Name, certain bool) {
 			if certain && c.now < g.until {
 				g.until, g.shortenedIn = c.now, c.entries
 			}
+			c.graces[id] = g
+		}
+	}
+}
+
+// detachGraces records that the claims of some sessions are set aside. They keep their deadlines, which no report about a cached
+// lock shortens any more.
+func (c *WaitChecker) detachGraces(disconnected []sessions.ID) {
+	for id, g := range c.graces {
+		if slices.Contains(disconnected, id.Session) {
+			g.lock = ""
 			c.graces[id] = g
 		}
 	}

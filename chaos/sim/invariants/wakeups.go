@@ -2,6 +2,7 @@ package invariants
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/conch-lock/conch/chaos/sim/coverage"
@@ -10,7 +11,8 @@ import (
 
 var longQueue = coverage.Register("more than 1,000 waiters")
 
-// WakeupChecker checks that no claim keeps waiting when it could be granted. It must follow FIFOChecker, HolderChecker,
+// WakeupChecker checks that no connected claim keeps waiting when it could be granted, so that no free lock has a waiter that could
+// take it. It must follow FIFOChecker, HolderChecker,
 // LossChecker and ResizeChecker, whose models it reads.
 type WakeupChecker struct {
 	FIFO    *FIFOChecker
@@ -41,8 +43,11 @@ func (c *WakeupChecker) applyCurrentCapacity() error {
 	for i := range c.Holders.held[ResizableSemaphore] {
 		c.Holders.held[ResizableSemaphore][i].Capacity = current
 	}
-	for _, id := range c.FIFO.queues[ResizableSemaphore] {
+	for _, id := range slices.AppendSeq(slices.Clone(c.FIFO.queues[ResizableSemaphore]), maps.Keys(c.FIFO.aside)) {
 		it := c.FIFO.open[id][0]
+		if it.Name != ResizableSemaphore {
+			continue
+		}
 		it.Capacity = current
 		if it.Permits > current {
 			return fmt.Errorf("claim %v waits for %d permits of %d", id, it.Permits, current)
@@ -76,8 +81,8 @@ func (f *FIFOChecker) checkQueueHeads(holders func(locks.Name) []locks.Holder, d
 // checkNestedClaims returns an error if a claim waits only for waiters that its own caller blocks.
 func (f *FIFOChecker) checkNestedClaims(holders func(locks.Name) []locks.Holder, delayed func(locks.Item) bool) error {
 	f.pruneGraph()
-	g := waitGraph{f.graphClaims, holders}
-	for _, c := range f.graphClaims {
+	g := f.waitGraph(holders)
+	for _, c := range g.claims {
 		if len(c.under) == 0 {
 			continue
 		}

@@ -38,7 +38,7 @@ func TestCheckerDetectsWaiterLeftWaitingForAvailableLock(t *testing.T) {
 			"b": {{}},
 		}, "", true},
 	} {
-		f := NewFIFOChecker(nil)
+		f := NewFIFOChecker(nil, NewPresenceChecker())
 		for i, items := range c.waiting {
 			f.enqueueClaim(id(i+1), items)
 		}
