@@ -115,12 +115,16 @@ func TestLockViewListsDisconnectedWaiterButNeverAsNext(t *testing.T) {
 	for _, isShown := range []bool{false, true} {
 		f := s.nextFrame(Request{View: "lock", Name: "deploy"})
 		l, queue := f.objects["lock"].(lockDetails), f.tables["queue"]
-		if l.FirstWaiter != nil || l.NextHost != "" || l.Waiting != 0 || l.Aside != 1 || queue.total != 1 {
-			t.Errorf("the lock is %+v with a queue of %d, want one waiter that is set aside, and no next waiter", l, queue.total)
+		if l.FirstWaiter != nil || l.NextHost != "" {
+			t.Errorf("the next waiter is %+v on the host %q, want none", l.FirstWaiter, l.NextHost)
 		}
-		waiter := s.catalog.contactOf(2)
-		if (l.Disconnected != 0) != isShown || (waiter.Disconnected != 0) != isShown {
-			t.Errorf("the holder is disconnected since %d and the waiter since %d, want times: %t", l.Disconnected, waiter.Disconnected, isShown)
+		if got, want := [...]int{l.Waiting, l.Aside, queue.total}, [...]int{0, 1, 1}; got != want {
+			t.Errorf("the numbers of connected, disconnected and listed waiters are %v, want %v", got, want)
+		}
+		for role, since := range map[string]int64{"holder": l.Disconnected, "waiter": s.catalog.contactOf(2).Disconnected} {
+			if (since != 0) != isShown {
+				t.Errorf("the %s is disconnected since %d, want a time only after a second", role, since)
+			}
 		}
 		s.advance(time.Second)
 	}

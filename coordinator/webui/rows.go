@@ -320,8 +320,9 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		}
 	}
 	for _, s := range v.Standing {
-		next := candidate{jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, s.IsAside(), c.contactOf(s.ID.Session)}
-		r.Candidates = append(r.Candidates, next)
+		r.Candidates = append(r.Candidates, candidate{
+			jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, s.IsAside(), c.contactOf(s.ID.Session),
+		})
 	}
 	return r, true
 }

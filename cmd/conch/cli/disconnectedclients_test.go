@@ -16,7 +16,8 @@ import (
 func TestCommandsShowDisconnectedClientsAfterOneSecond(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		acquire := func(host, name string, mode api.Mode) memcell.Claim {
-			return c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: name, Mode: mode}}, Labels: map[string]string{"host": host}})
+			items := []*api.ClaimItem{{Name: name, Mode: mode}}
+			return c.Acquire(&api.AcquireRequest{Items: items, Labels: map[string]string{"host": host}})
 		}
 		campaign := func(name, value string) memcell.Claim {
 			return c.Campaign(&api.CampaignRequest{Name: name, Value: []byte(value), AtLeastMs: 3_600_000})

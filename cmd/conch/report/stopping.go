@@ -62,8 +62,8 @@ func (t *textReport) addStopping(list ...sdk.StoppingHolder) {
 	var rows [][]string
 	for _, s := range list {
 		rows = append(rows, []string{
-			s.Session.String(), formatDisconnected(s.DisconnectedMillis), s.Token.String(), "in " + formatMillis(s.RemainingMillis), lastHeard(s),
-			formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
+			s.Session.String(), formatDisconnected(s.DisconnectedMillis), s.Token.String(), "in " + formatMillis(s.RemainingMillis),
+			lastHeard(s), formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
 		})
 	}
 	if len(rows) > 0 {

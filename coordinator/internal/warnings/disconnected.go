@@ -92,7 +92,8 @@ func describeDisconnectedHolder(cell string, h DisconnectedHolder) string {
 	if h.Host != "" {
 		who = quoteIfNeeded(h.Host) + ", " + who
 	}
-	remedy := "if its work has stopped, run " + shellcmd.Format("conch --cell=%s sessions end %s --force --reason=disconnected", cell, session)
+	remedy := "if its work has stopped, run " +
+		shellcmd.Format("conch --cell=%s sessions end %s --force --reason=disconnected", cell, session)
 	if h.IsInDelay {
 		remedy = "the " + kind + " passes on when the lock delay ends"
 	}

@@ -22,7 +22,9 @@ func (w *uiHarness) startConch(args ...string) *os.Process {
 
 func TestTransferDialogOffersOnlyConnectedCandidates(t *testing.T) {
 	w := newUIHarness(t)
-	campaign := func(host string) *os.Process { return w.startConch("elect", "primary", "--ttl=10m", "--label=host="+host) }
+	campaign := func(host string) *os.Process {
+		return w.startConch("elect", "primary", "--ttl=10m", "--label=host="+host)
+	}
 	tab := w.openTab(0, "#/election/primary", desktop)
 	leader := campaign("db-1")
 	w.runSteps(waitForText(tab, "Led by db-1"))

@@ -76,6 +76,7 @@ tests:
   - name: a leader that stays disconnected, crashes with the default TTL, and a cut-off node that reports a stale time
     interval: 1m
     input_series:
+      - {series: 'conch_node_info{job="conch", instance="n1", cluster="conch"}', values: 1x10}
       - {series: 'conch_raft_has_leader{job="conch", instance="n1"}', values: 1x10}
       - {series: 'conch_raft_has_leader{job="conch", instance="n2"}', values: 0x10}
       - {series: 'conch_holder_disconnected_seconds{job="conch", instance="n1"}', values: 12x4 30+60x5}
@@ -85,5 +86,5 @@ tests:
       - alertname: ConchHolderDisconnected
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: warning, job: conch}
+          - exp_labels: {severity: warning, job: conch, conch_cluster: conch}
             exp_annotations: {summary: "A holder or leader has been disconnected for over a minute: see conch status."}
