@@ -54,15 +54,20 @@ func TestWaiterIsPassedOverOnlyWhileNoNodeHasItsStream(t *testing.T) {
 		session uint64
 	}
 	move := func(s scene) { connectClient(s.t, s.addressOf((s.node+1)%3)).mustAttach(s.session) }
+	leave := func(s scene) { _ = s.waiter.conn.Close() }
+	stopNode := func(s scene) {
+		stopServer(s.t, s.nodes[s.node])
+		s.nodes[s.node] = nil
+	}
 	for name, test := range map[string]struct {
-		disturb    func(scene)
+		steps      []func(scene) // each is followed by a pause of one second
 		passedOver bool
 	}{
-		"the client closes its stream":      {func(s scene) { _ = s.waiter.conn.Close() }, true},
-		"the client moves, and then closes": {func(s scene) { move(s); _ = s.waiter.conn.Close() }, false},
-		"the client closes, and then moves": {func(s scene) { _ = s.waiter.conn.Close(); time.Sleep(time.Second); move(s) }, false},
-		"the client's node is killed":       {func(s scene) { s.killNode(s.node) }, false},
-		"the client's node stops":           {func(s scene) { stopServer(s.t, s.nodes[s.node]); s.nodes[s.node] = nil }, false},
+		"the client closes its stream":      {[]func(scene){leave}, true},
+		"the client moves, and then closes": {[]func(scene){move, leave}, false},
+		"the client closes, and then moves": {[]func(scene){leave, move}, false},
+		"the client's node is killed":       {[]func(scene){func(s scene) { s.killNode(s.node) }}, false},
+		"the client's node stops":           {[]func(scene){stopNode}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testnet.Run(t, func(t *testing.T) {
@@ -72,8 +77,10 @@ func TestWaiterIsPassedOverOnlyWhileNoNodeHasItsStream(t *testing.T) {
 				holder := other.openSession(longTTL)
 				token := other.mustAcquire(holder, 1, "x").GetToken()
 				first, second := waiter.queueFor("x"), other.queueFor("x")
-				test.disturb(scene{c, waiter, follower, first})
-				time.Sleep(time.Second)
+				for _, step := range test.steps {
+					step(scene{c, waiter, follower, first})
+					time.Sleep(time.Second)
+				}
 				other.callRelease(holder, 2, "x", token)
 				want := first
 				if test.passedOver {
@@ -167,11 +174,13 @@ func TestCellBelowLevel8MarksNobody(t *testing.T) {
 		waiter.queueFor("x")
 		_ = waiter.conn.Close()
 		time.Sleep(time.Second)
-		r := other.callAndWait(&api.Request{Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Session: holder, Nonce: nonce}}})
+		report := &api.ReportDeathRequest{Session: holder, Nonce: nonce}
+		r := other.callAndWait(&api.Request{Op: &api.Request_ReportDeath{ReportDeath: report}})
 		if code := r.GetError().GetCode(); code != api.Code_NOT_ENABLED {
 			t.Errorf("the report of a death got %v, want NOT_ENABLED", code)
 		}
-		if l := other.describeLock("x"); l.GetHolders()[0].GetSession() != holder || l.GetWaiterCount() != 1 || l.GetDisconnectedCount() != 0 {
+		l := other.describeLock("x")
+		if l.GetHolders()[0].GetSession() != holder || l.GetWaiterCount() != 1 || l.GetDisconnectedCount() != 0 {
 			t.Errorf("the lock is {%v}, want its holder and one connected waiter", l)
 		}
 	})
