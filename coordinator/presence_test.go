@@ -180,8 +180,11 @@ func TestCellBelowLevel8MarksNobody(t *testing.T) {
 			t.Errorf("the report of a death got %v, want NOT_ENABLED", code)
 		}
 		l := other.describeLock("x")
-		if l.GetHolders()[0].GetSession() != holder || l.GetWaiterCount() != 1 || l.GetDisconnectedCount() != 0 {
-			t.Errorf("the lock is {%v}, want its holder and one connected waiter", l)
+		if got := l.GetHolders()[0].GetSession(); got != holder {
+			t.Errorf("session %d has the lock, want %d", got, holder)
+		}
+		if l.GetWaiterCount() != 1 || l.GetDisconnectedCount() != 0 {
+			t.Errorf("%d of %d waiters are disconnected, want 0 of 1", l.GetDisconnectedCount(), l.GetWaiterCount())
 		}
 	})
 }
