@@ -65,6 +65,10 @@ func (w *world) checkDistance() {
 	w.runUntil(w.healed + faultAftermath)
 	w.net.stopNoise()
 	w.runUntil(w.now + drainTime)
+	// A session whose close was lost is late until it expires, and a large write waits for a late session on purpose.
+	for quiet := w.now; w.failed == nil && w.now < quiet+recoveryTimeout && w.orphanedSession(quiet) != ""; {
+		w.runUntil(w.now + steadyInterval)
+	}
 	if w.failed != nil {
 		return
 	}

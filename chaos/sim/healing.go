@@ -75,13 +75,13 @@ func (w *world) pendingRecovery() string {
 	if l := w.witness.machine.Level(); l < machine.Newest {
 		return fmt.Sprintf("the cell is at level %d", l)
 	}
-	return w.orphanedSession()
+	return w.orphanedSession(w.healed)
 }
 
-// orphanedSession describes a session that is still open although its client abandoned it before the faults healed, or returns "".
-func (w *world) orphanedSession() string {
+// orphanedSession describes a session that is still open although its client abandoned it before the given time, or returns "".
+func (w *world) orphanedSession(before time.Duration) string {
 	for id, s := range w.witness.lifetimes.sessions {
-		if s.client.session != id && w.witness.machine.Sessions().Get(id) != nil && s.heard < w.healed {
+		if s.client.session != id && w.witness.machine.Sessions().Get(id) != nil && s.heard < before {
 			return fmt.Sprintf("session %d, which client %d left, is still there", id, s.client.id)
 		}
 	}
