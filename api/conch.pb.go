@@ -3936,7 +3936,7 @@ func (x *CloseSessionResponse) GetRevision() uint64 {
 
 // ReportDeath is like CloseSession, for a supervisor that has seen all processes of the session exit. The
 // session ends as EXPIRED, so that the next holder knows of the crash. Below feature level 8, the
-// request fails with NOT_ENABLED, and the session expires by itself.
+// request fails with NOT_ENABLED, and the session expires by itself. It never ends a lock handle.
 type ReportDeathRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cell          string                 `protobuf:"bytes,1,opt,name=cell,proto3" json:"cell,omitempty"`

@@ -34,7 +34,7 @@ import (
 //	    inuse SESSION CLAIM
 //	    break LOCK TOKEN REASON [force]
 //	    resize LOCK CAPACITY | forget LOCK
-//	    renew-handle SESSION NONCE LOCK TOKEN [ttl=MS] | release-handle SESSION NONCE LOCK TOKEN
+//	    renew-handle SESSION NONCE LOCK TOKEN [ttl=MS] [detach] | release-handle SESSION NONCE LOCK TOKEN
 //	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS]
 //	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
 //	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      an operator sends these three with session and sequence 0
@@ -300,7 +300,7 @@ func parseOp(words []string) Op {
 		if w[0] == "release-handle" {
 			return &ReleaseHandle{Handle: h}
 		}
-		return &RenewHandle{Handle: h, TTLMillis: parseNumber(o["ttl"])}
+		return &RenewHandle{Handle: h, TTLMillis: parseNumber(o["ttl"]), Detach: slices.Contains(w, "detach")}
 	case "campaign":
 		op := &Campaign{
 			Request: request(),
