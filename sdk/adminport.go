@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -9,7 +10,7 @@ import (
 )
 
 type (
-	adminConn = rpc.Conn[Config, Handle, StoppingHolder]
+	adminConn = rpc.Conn[Config, Handle, Session, StoppingHolder]
 	// adminPort is the part of a Client through which package admin sends its requests.
 	adminPort = rpc.Port[adminConn]
 )
@@ -31,6 +32,7 @@ func newAdminPort(calls *callTable) adminPort {
 		RenewHandle: func(ctx context.Context, h Handle, ttl time.Duration) (*api.RenewHandleResponse, error) {
 			return h.renew(ctx, calls, "renew lock", ttl)
 		},
+		NonceOf:          func(s *Session) []byte { return slices.Clone(s.nonce) },
 		StoppingHolderOf: stoppingHolderOf,
 	})
 }

@@ -175,6 +175,7 @@ func commandImports(own ...string) []string {
 	return append(own, "cmd/conch/atomicfile", "cmd/conch/backup", "cmd/conch/certificates",
 		"cmd/conch/child", "cmd/conch/config", "cmd/conch/cronmail", "cmd/conch/crontab",
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
+		"cmd/conch/supervisor",
 		"api", "sdk/...", "coordinator/...", "frontend/etcd/...", "frontend/httpapi", "frontend/zookeeper/...",
 		"frontend/redis/...", "frontend/consul/...", "frontend/terraform",
 		"frontend/disabled", "raftnode/...", "locks", "sessions", "internal/record", "coordinator/rbac", "internal/accesstoken",

@@ -20,7 +20,8 @@ func Die(sig syscall.Signal) {
 	// os/signal cannot restore the default action. The Go runtime keeps its own handler, which prints all goroutine stacks on
 	// SIGQUIT.
 	var byDefault [64]byte // a struct sigaction of zeros: SIG_DFL, no flags, an empty mask
-	if _, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&byDefault)), 0, 8, 0, 0); errno != 0 {
+	_, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&byDefault)), 0, 8, 0, 0)
+	if errno != 0 && sig != unix.SIGKILL { // The action of SIGKILL cannot be set.
 		return
 	}
 	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &unix.Sigset_t{}, nil)

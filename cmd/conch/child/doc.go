@@ -21,7 +21,7 @@
 //     deadline, and takes these steps itself if conch is stopped or too slow. If the guard is stopped or hangs, conch kills it
 //     shortly after SIGKILL was due, which kills CMD too. conch never blocks on the guard's socket.
 //  5. If the socket is closed, conch has died, and nothing would notice the loss of the lock. The guard then kills all
-//     descendants.
+//     descendants. If that has certainly ended all work, the guard becomes the conch command in its Will, which hands the lock over.
 //  6. If the guard is killed, the kernel kills CMD through the parent-death signal. conch is a subreaper too, and kills the
 //     processes that it adopts. It spares the guards of other commands, and their processes.
 //  7. When CMD exits by itself, the processes that it leaves behind get one second to exit, which the tee in a shell's process
@@ -72,4 +72,5 @@
 //   - CMD always has its own group. At a terminal, that group becomes the foreground group when CMD first reads or configures the
 //     terminal. conch then repeats Ctrl-Z, and a Ctrl-C that kills CMD, for its own group.
 //   - A hint goes to CMD whether or not CMD handles the signal, and the work of daemons is not found.
+//   - The guard executes no will.
 package child

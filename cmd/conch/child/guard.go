@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -45,6 +46,7 @@ type guard struct {
 	config     *startConfig
 	tree       processTree
 	probe      signalProbe
+	will       Will
 
 	hint      unix.Signal      // the signal that deliverHint sends to CMD
 	hintTimer <-chan time.Time // set while CMD is not ready for the hint
@@ -65,9 +67,9 @@ type guard struct {
 	orphanTimer   <-chan time.Time // set while processes remain whose exit sends the guard no SIGCHLD
 }
 
-// Guard is the main function of the guard process. args are the arguments after GuardArg. It returns the guard's exit code,
-// which conch ignores.
-func Guard(args []string) int {
+// runGuard is the main function of the guard process. args are the arguments after GuardArg. It returns the guard's exit code,
+// which conch ignores, unless the process now has the arguments and the environment of a Will.
+func runGuard(args []string) (code int, hasWill bool) {
 	// The kernel sends CMD's parent-death signal when the thread that started CMD exits. So stay on this thread, which lives as
 	// long as the process.
 	runtime.LockOSThread()
@@ -75,7 +77,7 @@ func Guard(args []string) int {
 	socket, ok := guardSocket(args)
 	if !ok {
 		fmt.Fprintf(os.Stderr, "conch: %s is an internal command; use conch lock NAME -- CMD\n", GuardArg)
-		return 64
+		return 64, false
 	}
 	_ = os.WriteFile("/proc/self/comm", []byte(guardName), 0) // Other systems show the name of the binary.
 	g := &guard{
@@ -87,11 +89,14 @@ func Guard(args []string) int {
 	}
 	if err := g.prepare(); err != nil {
 		fmt.Fprintf(os.Stderr, "conch: guard: %v\n", err)
-		return 1
+		return 1, false
 	}
 	defer g.alarm.close()
-	g.run(decodeMessages[order](socket))
-	return 0
+	hasWill = g.run(decodeMessages[order](socket))
+	if hasWill {
+		adoptWill(g.will)
+	}
+	return 0, hasWill
 }
 
 // guardSocket opens the inherited socket whose descriptor number is N in the arguments "N -- CMD ARG…".
@@ -120,7 +125,7 @@ func (g *guard) prepare() error {
 	}
 	// A handled signal is reset to its default action in CMD. If SIGHUP or SIGINT was ignored when conch started, it stays
 	// ignored in conch, the guard and CMD.
-	for _, s := range append(forwarded(), unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE, unix.SIGALRM) {
+	for _, s := range append(forwarded(), slices.Concat(programSignals, terminalAccessSignals, []unix.Signal{unix.SIGPIPE})...) {
 		if !signal.Ignored(s) {
 			signal.Notify(g.signals, s)
 		}
@@ -131,23 +136,23 @@ func (g *guard) prepare() error {
 	return err
 }
 
-// run starts CMD, and handles orders from conch until CMD and its descendants have exited.
-func (g *guard) run(orders <-chan order) {
+// run starts CMD, and handles orders from conch until CMD and its descendants have exited. It reports whether the will applies.
+func (g *guard) run(orders <-chan order) (willApplies bool) {
 	first, ok := <-orders
 	if !ok || first.Start == nil {
-		return // conch died before it sent the first order.
+		return false // conch died before it sent the first order.
 	}
 	g.config = first.Start
 	if first.Deadline != 0 && boottimeOrMax() >= first.Deadline {
 		g.notify(guardMessage{Expired: true})
 		g.notify(guardMessage{Finished: &exitReport{NotStarted: true}})
-		return
+		return false
 	}
 	pid, err := startCommand(first.Start, g.args)
 	if err != nil {
 		errno, _ := err.(syscall.Errno)
 		g.notify(guardMessage{Failed: int(errno)})
-		return
+		return false
 	}
 	g.cmdPID, g.running, g.startedAt = pid, true, time.Now()
 	g.tree = newProcessTree(pid, 0)
@@ -162,8 +167,7 @@ func (g *guard) run(orders <-chan order) {
 		select {
 		case o, ok := <-orders:
 			if !ok { // conch has died; see step 5 in doc.go.
-				g.cleanUpAfterConch()
-				return
+				return g.cleanUpAfterConch()
 			}
 			g.handleOrder(o)
 		case <-g.sigchld:
@@ -190,6 +194,7 @@ func (g *guard) run(orders <-chan order) {
 	if g.lost && g.result.Killed && !g.result.Survivors {
 		time.Sleep(exitDelayAfterKill)
 	}
+	return false
 }
 
 // handleAlarm sends SIGTERM if the lock's deadline has passed, and SIGKILL if that is due. It reports whether the guard's work
@@ -260,13 +265,18 @@ func (g *guard) killCommand() {
 }
 
 // cleanUpAfterConch kills all descendants after conch has died. It keeps running while any of them survive, because only the
-// guard is left to warn about them.
-func (g *guard) cleanUpAfterConch() {
+// guard is left to warn about them. The will applies on the evidence that conch needs to confirm a stop.
+func (g *guard) cleanUpAfterConch() (willApplies bool) {
+	willApplies = g.mayExecuteWill()
 	g.killCommand()
+	if g.config.TemporaryFile != "" {
+		os.Remove(g.config.TemporaryFile)
+	}
 	for w := (warningThrottle{}); ; time.Sleep(killRetryInterval) {
 		if _, left := g.tree.kill(g.recordExit); !left {
-			return
+			return willApplies && !MayHaveDaemonWork(g.config.MarkerVariables)
 		}
+		willApplies = false
 		if ps, _ := g.tree.listUnstoppable(true); w.shouldWarn(ps) {
 			for _, p := range ps {
 				fmt.Fprintf(os.Stderr, "conch: conch was killed and no longer renews the lock, but process %v is still running: %s\n",
@@ -309,6 +319,8 @@ func (g *guard) handleOrder(o order) {
 		}
 	case o.Stop != 0:
 		g.handleLockLost(o.Stop)
+	case o.Will != nil:
+		g.will = *o.Will
 	}
 }
 
@@ -371,6 +383,8 @@ func (g *guard) handleLeftovers() bool {
 	}
 	if !g.exitReported {
 		g.exitReported = true
+		left, _ := g.tree.list() // Such a client may exit in a moment, because its parent has.
+		g.result.HadDaemonClient = slices.ContainsFunc(left, proc.isDaemonClient)
 		g.notify(guardMessage{Ended: &g.result})
 		if g.config.Leftovers == EndLeftovers {
 			g.leftoverTimer = time.After(LeftoverGrace)

@@ -12,7 +12,11 @@ const relayArg = "__relay"
 // would delay every command that runs under a lock. Go initializes this package early because it imports little.
 func init() {
 	if len(os.Args) > 1 && os.Args[1] == GuardArg {
-		os.Exit(Guard(os.Args[2:]))
+		// With a will, the guard goes on to main. An exec would reset its signal handlers, and a service manager sends SIGTERM to the
+		// remaining processes as soon as conch has died.
+		if code, hasWill := runGuard(os.Args[2:]); !hasWill {
+			os.Exit(code)
+		}
 	}
 	if len(os.Args) == 3 && os.Args[1] == relayArg {
 		runRelay(os.Args[2])

@@ -13,14 +13,15 @@ type order struct {
 	Hint     int          `json:",omitempty"` // send this signal to CMD once CMD is ready for it
 	Deadline int64        `json:",omitempty"` // stop CMD at this nanosecond of bootClock, unless a later order extends it
 	Stop     int64        `json:",omitempty"` // the lock is lost; send SIGKILL no later than this boot time
+	Will     *Will        `json:",omitempty"` // replaces the guard's will; one without arguments revokes it
 }
 
-// replaces reports whether o makes the unsent order old unnecessary. Only the latest deadline counts, and a repeated signal
+// replaces reports whether o makes the unsent order old unnecessary. Only the latest deadline and will count, and a repeated signal
 // needs to be sent only once. The later order is the one to keep, because a stop followed by a continue differs from the
 // reverse.
 func (o order) replaces(old order) bool {
 	return o.Start == nil && old.Start == nil && o.Signal == old.Signal && o.Hint == old.Hint &&
-		(o.Deadline != 0) == (old.Deadline != 0) && (o.Stop != 0) == (old.Stop != 0)
+		(o.Deadline != 0) == (old.Deadline != 0) && (o.Stop != 0) == (old.Stop != 0) && (o.Will != nil) == (old.Will != nil)
 }
 
 // startConfig tells the guard how to run CMD. CMD's arguments and environment are the guard's own and are not sent as JSON, so
@@ -32,6 +33,12 @@ type startConfig struct {
 	Leftovers   Leftovers
 	SharedGroup bool // the guard and CMD stay in conch's process group
 	Probe       bool // the guard starts a signalProbe
+
+	// These fields are those of the Spec.
+	SignalsOnlyCommand bool
+	MarkerVariables    []string
+	TemporaryFile      string
+
 	// As is nil unless CMD runs as another user. CMD then does not get the guard's environment.
 	As *userConfig `json:",omitempty"`
 }
@@ -54,4 +61,6 @@ type exitReport struct {
 	Left       []Process `json:",omitempty"`
 	Survivors  bool      `json:",omitempty"` // some processes could not be killed, and conch takes them over
 	NotStarted bool      `json:",omitempty"` // the deadline had passed before CMD could start
+
+	HadDaemonClient bool `json:",omitempty"` // CMD left the client of a daemon behind
 }

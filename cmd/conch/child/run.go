@@ -3,6 +3,7 @@
 package child
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -102,6 +103,7 @@ func Run(s Spec) (Result, error) {
 		Start: &startConfig{
 			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
 			SharedGroup: r.sharedGroup, Probe: r.probe, As: newUserConfig(&s),
+			SignalsOnlyCommand: s.SignalsOnlyCommand, MarkerVariables: s.MarkerVariables, TemporaryFile: s.TemporaryFile,
 		},
 		Deadline: r.pollDeadline(),
 	})
@@ -219,6 +221,9 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 			case n.Started != 0:
 				signals, hints = r.spec.Signals, r.spec.Hints
 				r.cmdPID, r.tree = n.Started, newProcessTree(n.Started, r.guard.Pid)
+				if r.spec.Started != nil {
+					r.spec.Started(Tree{guardPID: r.guard.Pid, cmdPID: r.cmdPID})
+				}
 			case n.Failed != 0 && r.spec.User.IsOther(): // The user may be unable to enter the directory.
 				cause := &StartError{Path: r.spec.Path, Err: syscall.Errno(n.Failed)}
 				return fmt.Errorf("as user %s in %s: %w", r.spec.User.Name, quoteForMessage(r.spec.Dir), cause)
@@ -236,13 +241,15 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 			case n.Finished != nil:
 				r.result.Code, r.result.Killed, r.result.Leftovers = n.Finished.Code, n.Finished.Killed, n.Finished.Left
 				r.hasSurvivors, r.cmdSignaled = n.Finished.Survivors, n.Finished.Signaled
-				r.result.NotStarted = n.Finished.NotStarted
+				r.result.NotStarted, r.result.HadDaemonClient = n.Finished.NotStarted, n.Finished.HadDaemonClient
 				return nil
 			}
 		case s := <-signals:
 			r.forwardSignal(s.(syscall.Signal))
 		case s := <-hints:
 			r.orders.send(order{Hint: int(s)})
+		case will := <-r.spec.Wills:
+			r.orders.send(order{Will: cmp.Or(will, &Will{})})
 		case <-lost:
 			lost = nil
 			r.handleLockLost()

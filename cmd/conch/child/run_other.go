@@ -16,8 +16,8 @@ var errUnsupported = errors.New("running a command under a lock is supported onl
 // Run always fails on this system. See the package documentation for its behavior on other systems.
 func Run(Spec) (Result, error) { return Result{}, errUnsupported }
 
-// Guard always fails on this system, where Run never starts a guard process.
-func Guard([]string) int { return 64 }
+// runGuard always fails on this system, where Run never starts a guard process.
+func runGuard([]string) (code int, hasWill bool) { return 64, false }
 
 // runRelay has no effect on this system, where Run never starts a relay.
 func runRelay(string) {}

@@ -417,8 +417,8 @@ func TestLockLossKillsBackgroundChildren(t *testing.T) {
 
 func TestSupervisorRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{}, {"3"}, {"x", "--", "true"}, {"999", "--", "true"}, {"1", "--", "true"}} {
-		if code := Guard(args); code != 64 {
-			t.Errorf("Guard(%q) = %d, want 64", args, code)
+		if code, _ := runGuard(args); code != 64 {
+			t.Errorf("runGuard(%q) = %d, want 64", args, code)
 		}
 	}
 }

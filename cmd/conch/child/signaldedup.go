@@ -79,6 +79,10 @@ func withinCgroups(inner, outer string) bool {
 
 // signalGroup sends sig to all of signalTargets.
 func (g *guard) signalGroup(sig unix.Signal) {
+	if g.running && g.config.SignalsOnlyCommand {
+		_ = unix.Kill(g.cmdPID, sig)
+		return
+	}
 	if g.running && !g.config.SharedGroup {
 		g.signalCommand(sig)
 		return
@@ -93,6 +97,9 @@ func (g *guard) signalGroup(sig unix.Signal) {
 func (g *guard) signalTargets() []proc {
 	return slices.DeleteFunc(descendants(), func(p proc) bool {
 		inGroup := p.group == g.cmdPID || (g.config.SharedGroup && p.group == unix.Getpgrp())
+		if g.config.SignalsOnlyCommand {
+			inGroup = p.pid == g.cmdPID
+		}
 		return p.pid == g.probe.pid || (g.running && !inGroup)
 	})
 }

@@ -14,8 +14,10 @@ const parentPollInterval = 500 * time.Millisecond
 // started, as under nohup(1), it stays ignored, in CMD too. The Go runtime does not report that for other signals.
 //
 // Until stop is called, a write to a closed standard output or error fails instead of killing conch and CMD.
-func Listen() (signals <-chan os.Signal, stop func()) {
-	c, pipes := notifyForwarded(), make(chan os.Signal, 1)
+func Listen() (signals <-chan os.Signal, stop func()) { return listenTo(forwarded()) }
+
+func listenTo(list []syscall.Signal) (signals <-chan os.Signal, stop func()) {
+	c, pipes := notifyOf(list), make(chan os.Signal, 1)
 	if !signal.Ignored(syscall.SIGPIPE) {
 		signal.Notify(pipes, syscall.SIGPIPE) // Handle SIGPIPE instead of ignoring it, because CMD would inherit an ignored signal.
 	}
@@ -25,9 +27,9 @@ func Listen() (signals <-chan os.Signal, stop func()) {
 	}
 }
 
-func notifyForwarded() chan os.Signal {
+func notifyOf(list []syscall.Signal) chan os.Signal {
 	c := make(chan os.Signal, 64)
-	for _, s := range forwarded() {
+	for _, s := range list {
 		if !signal.Ignored(s) {
 			signal.Notify(c, s)
 		}
@@ -39,7 +41,7 @@ func notifyForwarded() chan os.Signal {
 // which is useful only to its parent. The parent is not watched if SIGHUP is ignored, or if process 1 started conch as a
 // service.
 func ListenForStarter() (signals <-chan os.Signal, stop func()) {
-	c := notifyForwarded()
+	c := notifyOf(forwarded())
 	done := make(chan struct{})
 	if starter := os.Getppid(); !signal.Ignored(syscall.SIGHUP) && (starter > 1 || orphaned(starter)) {
 		go func() { // This goroutine ends when stop is called.

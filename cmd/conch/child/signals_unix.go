@@ -33,6 +33,23 @@ func orphaned(starter int) bool {
 	return err == nil && theirs != session
 }
 
+var (
+	// programSignals mean nothing to conch, but servers and their managers use them. Apache and gunicorn stop their workers on SIGWINCH,
+	// and systemd's watchdog sends SIGABRT.
+	programSignals = []syscall.Signal{syscall.SIGALRM, syscall.SIGABRT, syscall.SIGWINCH}
+	// terminalAccessSignals stop a background job that uses its terminal. Without a terminal, they change gunicorn's number of workers.
+	terminalAccessSignals = []syscall.Signal{syscall.SIGTTIN, syscall.SIGTTOU}
+)
+
+// ListenAsProgram is like Listen, for a conch process that stands in for its command. It receives more signals.
+func ListenAsProgram() (signals <-chan os.Signal, stop func()) {
+	list := append(forwarded(), programSignals...)
+	if !hasTerminal() {
+		list = append(list, terminalAccessSignals...)
+	}
+	return listenTo(list)
+}
+
 // forwarded returns the signals that conch forwards to CMD's process group.
 func forwarded() []syscall.Signal {
 	return []syscall.Signal{

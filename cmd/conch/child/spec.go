@@ -55,12 +55,21 @@ type Spec struct {
 
 	// Signals delivers the signals that conch receives; see Listen.
 	Signals <-chan os.Signal
+	// SignalsOnlyCommand forwards them only to CMD while it runs, as if they had been sent to it, and not to its process group.
+	SignalsOnlyCommand bool
 	// MayGiveUp reports whether a terminating signal ends the wait for unstoppable processes. If it is nil, every such signal does.
 	MayGiveUp func() bool
 
 	// Hints delivers signals that conch itself originates, such as the --on-contention signal. CMD gets a hint once it is ready
 	// to handle it. Hints may be nil.
 	Hints <-chan syscall.Signal
+
+	// Started, if set, is called when CMD has started.
+	Started func(Tree)
+	// Wills delivers what the guard does if conch dies. Each value replaces the last, and nil means nothing. Wills may be nil.
+	Wills <-chan *Will
+	// TemporaryFile, if set, is a file that the guard removes if conch dies.
+	TemporaryFile string
 
 	// Lost is closed when the lock is lost.
 	Lost <-chan struct{}
@@ -70,6 +79,13 @@ type Spec struct {
 	Deadline      func() time.Time
 	DeadlineEvery time.Duration
 }
+
+// Tree refers to the processes of a running command.
+type Tree struct{ guardPID, cmdPID int }
+
+// Will is a conch command that the guard becomes after conch has died, once all of CMD's work has certainly ended. Only Linux can prove
+// that. The arguments and the environment appear in no process list.
+type Will struct{ Args, Env []string }
 
 // Output says how CMD's standard output and error reach those of conch. With the zero value, CMD inherits them.
 type Output struct {
@@ -141,6 +157,8 @@ type Result struct {
 	GuardDied bool
 	// Leftovers lists the processes that CMD left behind and that had to be stopped.
 	Leftovers []Process
+	// HadDaemonClient is true if CMD left the client of a daemon behind, whose work may continue.
+	HadDaemonClient bool
 	// Unstoppable lists the processes that conch could not stop. They have exited by themselves, unless GaveUp is true.
 	Unstoppable []Process
 	// GaveUp is true if a signal told conch to exit while an unstoppable process was still running.

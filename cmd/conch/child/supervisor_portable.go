@@ -154,6 +154,10 @@ func handlesSignal(int, unix.Signal) bool { return true }
 // daemonStartedProcesses finds nothing, because there is no portable way to read the environment of another process.
 func daemonStartedProcesses(*Spec) ([]Process, error) { return nil, nil }
 
+// No will applies, because the end of a process group does not prove the end of all descendants.
+func (*guard) mayExecuteWill() bool { return false }
+func adoptWill(Will)                {}
+
 // suspendAndWait stops this process, and returns when it is continued.
 func suspendAndWait() {
 	continued := make(chan os.Signal, 1)

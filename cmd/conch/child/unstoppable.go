@@ -29,11 +29,19 @@ func (t *processTree) listUnstoppable(afterKill bool) ([]Process, error) {
 			out = append(out, p.asUnstoppable(NoPermission))
 		case afterKill:
 			out = append(out, p.asUnstoppable(StuckInKernel))
-		case slices.Contains(daemonClients, p.name):
+		case p.isDaemonClient():
 			out = append(out, p.asUnstoppable(DaemonClient))
 		}
 	}
 	return out, err
+}
+
+func (p proc) isDaemonClient() bool { return slices.Contains(daemonClients, p.name) }
+
+// MayHaveDaemonWork reports whether a daemon runs work for a command with these Spec.MarkerVariables, or the search has failed.
+func MayHaveDaemonWork(markers []string) bool {
+	found, err := daemonStartedProcesses(&Spec{MarkerVariables: markers})
+	return err != nil || len(found) > 0
 }
 
 func (p proc) asUnstoppable(why UnstoppableReason) Process {

@@ -28,7 +28,7 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 		return cmd, err
 	}
 	words, most := app.PositionalIndexes(cmd, rest), 0
-	if app.TakesCommand(cmd) {
+	if app.TakesCommand(cmd) && app.FirstArgOf(cmd) != "" {
 		most = 1
 	}
 	if cmd.Name() == "cron" && len(words) > 0 {

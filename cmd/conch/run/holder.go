@@ -34,6 +34,8 @@ type holder struct {
 	afterLoss func()
 	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
 	mayGiveUp func() bool
+	// isLoadBalanced is set if a load balancer keeps sending requests to this machine for the lock delay, even after the command has ended.
+	isLoadBalanced bool
 	// result says how the command ended, and is set before afterLoss is called. It stays nil if the command certainly never started.
 	result *child.Result
 }
@@ -80,6 +82,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Signals:         s.signals,
 		MayGiveUp:       s.mayGiveUp,
 		Hints:           hints,
+		Wills:           s.wills(),
 		Lost:            s.tenure.Done(),
 		Deadline:        s.tenure.Deadline,
 		DeadlineEvery:   min(max(t.TTL/20, 10*time.Millisecond), time.Second),
@@ -101,13 +104,7 @@ func (s *holder) run(extraEnv ...string) error {
 		return s.handleLossBeforeStart()
 	}
 	s.result = &result
-	if len(result.Leftovers) > 0 {
-		var left []string
-		for _, p := range result.Leftovers {
-			left = append(left, p.String())
-		}
-		a.printf("stopped the processes that %s left behind: %s", report.Escape(t.Cmd[0]), report.Escape(strings.Join(left, ", ")))
-	}
+	a.ReportLeftovers(t.Cmd[0], result)
 	if lost := s.tenure.Err(); result.Lost || lost != nil {
 		if lost == nil {
 			lost = errLeaseExpired

@@ -2,9 +2,11 @@ package run
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/sdk"
@@ -33,6 +35,8 @@ type Program struct {
 	// Environment returns the environment for the command. It omits the variables in exclude, and adds the NAME=VALUE entries in
 	// extra.
 	Environment func(exclude []string, extra ...string) []string
+	// OwnEnvironment returns the environment for another conch process with the same connection settings. Without it, there is no will.
+	OwnEnvironment func() []string
 
 	commands commandCounter
 
@@ -51,6 +55,17 @@ func (a *Program) printf(format string, args ...any) {
 func (a *Program) warnf(format string, args ...any) {
 	if !a.Quiet {
 		a.PrintAlways(format, args...)
+	}
+}
+
+// ReportLeftovers names the processes that a command has left behind, and that had to be stopped.
+func (a *Program) ReportLeftovers(command string, r child.Result) {
+	var left []string
+	for _, p := range r.Leftovers {
+		left = append(left, p.String())
+	}
+	if len(left) > 0 {
+		a.printf("stopped the processes that %s left behind: %s", report.Escape(command), report.Escape(strings.Join(left, ", ")))
 	}
 }
 

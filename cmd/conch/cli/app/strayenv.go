@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/cmd/conch/supervisor"
 	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
@@ -31,7 +32,8 @@ func ChildVariables() []string {
 
 // ListVariables returns the variables of all commands.
 func ListVariables(root *cobra.Command) KnownVariables {
-	known := slices.Concat(ChildVariables(), pgfence.Variables(), []string{tlsKeyVariable, clusterurl.Variable, SecretVariable})
+	known := slices.Concat(ChildVariables(), pgfence.Variables(),
+		[]string{tlsKeyVariable, clusterurl.Variable, SecretVariable, supervisor.Variable})
 	VisitFlags(root, func(f *pflag.Flag) {
 		if name := EnvVarName(f); name != "" {
 			known = append(known, name)

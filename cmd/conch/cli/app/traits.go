@@ -12,7 +12,7 @@ type Traits struct {
 	Scope CellScope
 	// FirstArg says which names shell completion offers for the first argument. The default is none.
 	FirstArg NameKind
-	// RunsProgram is set if the command runs another program, given after --. Such a command has exactly one argument of its own.
+	// RunsProgram is set if the command runs another program, given after --. Its only own argument is FirstArg, if that is set.
 	RunsProgram bool
 }
 

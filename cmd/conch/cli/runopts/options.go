@@ -171,7 +171,7 @@ func CheckNameAndCommand(cmd *cobra.Command, args []string) error {
 
 // NewProgram returns the connection settings and output functions that package run needs.
 func NewProgram(a *app.App) *run.Program {
-	return &run.Program{
+	program := &run.Program{
 		Connect: a.ConnectOnFirstUse,
 		Timeout: a.Global.Timeout, Cell: a.Global.Cell, Endpoints: app.EndpointsVariable(a),
 		Results: a.StdoutPrinter(), Messages: a.Printer(a.Err), PrintAlways: a.NotifyAlways, Inform: a.Notify,
@@ -179,6 +179,10 @@ func NewProgram(a *app.App) *run.Program {
 		PrintHeld: func(what, name string) { explainIdleHold(a, what, name) },
 		Getenv:    a.Getenv, Environment: a.ChildEnvironment,
 	}
+	if a.ExitBySignal != nil { // In a test, the guard would become the test binary instead of conch.
+		program.OwnEnvironment = func() []string { return app.CallEnvironment(a) }
+	}
+	return program
 }
 
 // explainIdleHold tells a terminal user that a lock or candidacy without a command lasts until Ctrl-C, so that conch does not
