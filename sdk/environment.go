@@ -23,7 +23,7 @@ import (
 const defaultEndpoint = "127.0.0.1:7654"
 
 // ConfigFromEnv returns the configuration in the environment variables that the conch command and the other clients read. Pass the
-// result to [Dial], which itself ignores the environment. To override a variable, set its field before you call Dial.
+// result to [Dial], which itself ignores these variables. To override a variable, set its field before you call Dial.
 //
 //	CONCH_URL              Endpoints, TLS, the access token and Cell, as conch access prints them
 //	CONCH_ENDPOINTS        Endpoints, separated by commas; the default is 127.0.0.1:7654

@@ -161,7 +161,11 @@ func isPermanent(err error) bool {
 func (w *Worker) joinAndWork(ctx context.Context) (joined bool, err error) {
 	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	session, err := w.Client.NewSession(openCtx, sdk.WithTTL(w.TTL), sdk.WithSessionLockDelay(w.SessionLockDelay), sdk.WithLabels(w.Labels))
+	opts := []sdk.SessionOption{sdk.WithTTL(w.TTL), sdk.WithLabels(w.Labels)}
+	if w.SessionLockDelay != sdk.DefaultLockDelay { // The option would keep conch supervise from ending the session.
+		opts = append(opts, sdk.WithSessionLockDelay(w.SessionLockDelay))
+	}
+	session, err := w.Client.NewSession(openCtx, opts...)
 	if err != nil {
 		return false, err
 	}

@@ -26,7 +26,7 @@
 //
 //   - With an [Elector], the processes elect a leader, which runs every tick of every job. Another process takes
 //     over immediately if the leader resigns, and within 15.5 s by default (the session's TTL and lock delay) if the leader is
-//     killed. Pass it to gocron.WithDistributedElector.
+//     killed without conch supervise. Pass it to gocron.WithDistributedElector.
 //   - With a [Locker], the processes compete for a lock on each tick of each job, and the winner runs the job. This
 //     spreads the jobs over the processes. Pass it to gocron.WithDistributedLocker, or to
 //     gocron.WithDistributedJobLocker for one job.

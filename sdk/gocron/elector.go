@@ -53,7 +53,7 @@ const closeGrace = time.Second
 var _ gocron.Elector = (*Elector)(nil)
 
 // NewElector makes this process a candidate until Close is called. The client must outlive the Elector. A leader
-// that dies is replaced after its client's Config.SessionTTL and Config.SessionLockDelay.
+// that dies is replaced after its client's Config.SessionTTL and Config.SessionLockDelay, or at once under conch supervise.
 func NewElector(client *sdk.Client, cfg ElectorConfig) (*Elector, error) {
 	t, err := newTickRecorder(cfg.Every)
 	if err != nil {

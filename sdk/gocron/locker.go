@@ -24,7 +24,7 @@ type LockerConfig struct {
 	// default is DefaultPrefix. Independent schedules need different prefixes.
 	Prefix string
 	// TTL is the session's TTL, from 500 ms to 24 h. The default is 10 s. A dead process keeps its locks for the TTL and the lock
-	// delay of 5.5 s.
+	// delay of 5.5 s, unless it ran under conch supervise.
 	TTL time.Duration
 	// Labels are attached to the session, where operators can see them.
 	Labels map[string]string

@@ -21,7 +21,8 @@
 //     removal.
 //
 // A member is a key that its session owns, so it leaves the group when the session ends. If a process dies, that
-// happens after the session's TTL and lock delay, 15.5 s by default. A group needs no setup, and disappears with its last member.
+// happens after the session's TTL and lock delay, 15.5 s by default, or at once under conch supervise. A group needs no setup,
+// and disappears with its last member.
 //
 // Membership is not exclusive and has no fencing token. Use a lock for work that only one process may do at a time.
 package group
