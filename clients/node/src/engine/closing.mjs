@@ -87,7 +87,9 @@ export class Closing extends Task {
     if (operation === "openSession" || operation === "attachSession") {
       this.#sessionID = result.session;
       this.#knownLink = link;
+      if (operation === "openSession") this.#session.enlist(result.session);
     } else if (operation === "closeSession") {
+      this.#session.unlist();
       this.#end();
     } else {
       this.#steps.shift();
@@ -98,6 +100,7 @@ export class Closing extends Task {
 
   /** @param {string} operation @param {Failure} failure */
   receiveError(operation, failure) {
+    if (failure.code.startsWith("SESSION_")) this.#session.unlist();
     // The end of the session ends the claim too, but not its minimum hold time.
     this.#isCancelled ||= !this.#session.claim.atLeastMs || !failure.code.startsWith("SESSION_");
     if (operation === this.#steps[0][0] && operation !== "closeSession") this.#steps.shift();

@@ -8,6 +8,7 @@ import { Closing } from "./closing.mjs";
 import { Engine } from "./engine.mjs";
 import { Session, holdIsOver } from "./session.mjs";
 import { Subscription } from "./subscription.mjs";
+import { Supervisor } from "./supervisor.mjs";
 import { Call } from "./task.mjs";
 import { Watchdog, watchdogIntervalMs } from "./watchdog.mjs";
 
@@ -35,6 +36,7 @@ export class Host {
   tasks = new Map();
   /** The process exits and leaves no work behind, so no release waits for its lock delay. */
   skipsDelays = false;
+  supervisor = new Supervisor();
 
   #post;
   /** @type {Map<string, Engine>} */
@@ -81,8 +83,10 @@ export class Host {
   }
 
   flush() {
+    this.supervisor.flushIfDue(); // before the callers hear of a grant
     if (this.#events.length) this.#post(this.#events.splice(0));
     if (!this.#exitDone || [...this.tasks.values()].some((task) => task.delaysExit)) return;
+    this.supervisor.flush();
     Atomics.store(this.#exitDone, 0, 1);
     Atomics.notify(this.#exitDone, 0);
   }
@@ -90,7 +94,9 @@ export class Host {
   /** Forgets an idle engine. After the last one, the callers may end the thread. @param {Engine} engine */
   retire(engine) {
     for (const [settings, other] of this.#engines) if (other === engine) this.#engines.delete(settings);
-    if (!this.#engines.size) this.emit({ id: 0, type: "idle" });
+    if (this.#engines.size) return;
+    this.supervisor.disconnect();
+    this.emit({ id: 0, type: "idle" });
   }
 
   #sessions() {
@@ -139,7 +145,8 @@ export class Host {
         else task.close(command);
       });
     } else if (op === "write") {
-      this.#post([...this.#events.splice(0), { id, type: "failed", failure: holdIsOver, last: true }]);
+      this.emit({ id, type: "failed", failure: holdIsOver, last: true });
+      this.flush();
     }
   }
 

@@ -50,6 +50,7 @@ export class Session extends Task {
   #knownLink; // on which the nonce was last confirmed
   /** @type {number | bigint} */
   #life = 0; // of that link
+  #listedID = 0; // the ID that conch supervise was told; 0 before that, and once the cluster has ended the session
   #isAttached = false; // the current link has told the claim's state, and delivers its events
   #isClaimed = false; // the cluster has accepted the claim
   #claimSentAt = Infinity; // no later than the request that the grant's atMostMs counts from
@@ -86,6 +87,7 @@ export class Session extends Task {
     this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
     const nonce = Buffer.from(randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
     this.opening = { nonce, ttlMs: Math.round(command.sessionTtlMs), labels: engine.host.labels };
+    engine.host.supervisor.connect(); // it must have seen this process alive before a session exists
   }
 
   get #hasEnded() {
@@ -110,6 +112,18 @@ export class Session extends Task {
   /** Reports whether the ID means this session on a link. A rebuilt cluster gives the same ID to another client. @param {Link} link */
   isKnownTo(link) {
     return link === this.#knownLink || (this.#life !== 0 && this.#life === link.life);
+  }
+
+  /** Has conch supervise end the session if this process dies. @param {number} sessionID */
+  enlist(sessionID) {
+    this.#listedID = sessionID;
+    this.engine.host.supervisor.add(sessionID, this.opening.nonce);
+  }
+
+  /** Tells conch supervise that the session has ended in the cluster. */
+  unlist() {
+    if (this.#listedID) this.engine.host.supervisor.remove(this.#listedID);
+    this.#listedID = 0;
   }
 
   /** @returns {Request | undefined} */
@@ -270,6 +284,7 @@ export class Session extends Task {
 
   /** @param {string} message @param {boolean} mayRequeue false: an operator has ended the session. */
   onSessionEnd(message, mayRequeue) {
+    this.unlist();
     if (this.#isHeld) this.#expireHold(now());
     this.fail({ code: "SESSION_OVER", message }, mayRequeue);
     this.#dropWrites(holdIsOver);
@@ -316,6 +331,7 @@ export class Session extends Task {
     this.#isAttached = !isRepeated; // the events of a repeated request may have gone to another connection
     this.#stalledMs = this.engine.stalledMs;
     this.engine.renewals.add(this);
+    this.enlist(this.sessionID);
     this.engine.dispatcher.expireAt(Math.max(this.deadline, time + 1_000));
     if (result[this.operation]) this.#onClaimState(result[this.operation], time);
     else if (result.claimError?.code === "HELD") this.receiveError(this.operation, { ...result.claimError, definite: true });
@@ -425,7 +441,10 @@ export class Session extends Task {
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
     if (this.engine.router.outageBeganAt !== Infinity) this.#unreachableAt = time; // the cluster's clock may stand still
     const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
-    if (time >= forgetAt) this.finish("closed");
+    if (time >= forgetAt) {
+      this.unlist();
+      this.finish("closed");
+    }
     return time < dropAt ? dropAt : Math.min(forgetAt, time + silenceTimeoutMs);
   }
 

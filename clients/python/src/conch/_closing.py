@@ -65,9 +65,13 @@ class _Closing(_Task):
         return "closeSession", {"session": session.id, "reason": self._reason} if self._reason else {"session": session.id}
 
     def on_response(self, link: _Link, operation: str, response: _Message) -> None:
-        if operation in ("openSession", "attachSession"):
+        if operation == "openSession":
             self._session.id, self._session.link = response[operation]["session"], link
+            self._session.enlist()
+        elif operation == "attachSession":
+            self._session.link = link
         elif operation == "closeSession":
+            self._session.unlist()
             self._finish()
         else:
             self._steps.pop(0)
@@ -81,6 +85,8 @@ class _Closing(_Task):
             self.dispatcher.pause(self, error)
             self.on_rejection(error)
             return
+        if error.code in _SESSION_ENDED:
+            self._session.unlist()
         if self._is_withdrawal and error.code in _SESSION_ENDED and self._hold.options.fields.get("atLeastMs"):
             self._hold.note_left_behind()  # the end of the session ends the claim, but not its minimum hold time
         if operation in ("openSession", "attachSession", "closeSession"):

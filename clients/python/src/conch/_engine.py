@@ -33,6 +33,7 @@ from ._events import _Event, _mark_engine_thread, _ThreadSleeper
 from ._green import _unpatched
 from ._link import _Link
 from ._retry_log import _RetryLog
+from ._supervisor import _flush_supervisor
 from ._workers import _start_native_thread, _workers
 
 # Times are seconds.
@@ -201,6 +202,7 @@ class _Engine:
                 for link in router.links[:]:
                     router.drop(link, e)
                 _ThreadSleeper().sleep(0.1)
+        _flush_supervisor()
         for link in router.links[:]:
             if self._is_retired() or link is not router.current:
                 router.drop(link, None)
@@ -287,6 +289,7 @@ class _Engine:
     def _inspect(self, now: float) -> None:
         dispatcher, link = self.dispatcher, self.dispatcher.router.current
         dispatcher.inspect_at = now + _MAX_TICK
+        _flush_supervisor()
         dispatcher.renewals.deadline = min([hold.inspect(now) for hold in list(self.holds)], default=math.inf)
         due = min([task.inspect(now) for task in list(dispatcher.tasks)], default=math.inf)
         dispatcher.inspect_at = max(now + _MIN_INSPECTION_PAUSE, min(dispatcher.inspect_at, due, dispatcher.renewals.deadline))

@@ -11,6 +11,7 @@ from ._engine import _Engine, _own_engines
 from ._events import _Event
 from ._hold import _Hold
 from ._options import _DEFAULT_LOCK_DELAY
+from ._supervisor import _flush_supervisor
 from ._workers import _EXIT_TIMEOUT
 
 _WORK_CHECK_INTERVAL = 0.05  # seconds between two looks for threads and child processes
@@ -28,6 +29,7 @@ def _finish_at_exit() -> None:
         for done in list(engine.dispatcher.background_closes.values()):
             done.wait(end - _now())
     _finish_delayed_handovers(engines)
+    _flush_supervisor()
 
 
 def _finish_delayed_handovers(engines: List[_Engine]) -> None:

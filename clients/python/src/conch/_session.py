@@ -18,6 +18,7 @@ from ._link import _Link
 from ._messages import _describe_rejection, _error_of, _is_transient
 from ._options import _labels, _with_defaults
 from ._standby_log import _StandbyLog
+from ._supervisor import _connect_supervisor
 from ._workers import _log_later
 
 _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
@@ -58,7 +59,8 @@ class _Session(_Task):
 
         # The session.
         self.id = 0
-        self.opening = {"nonce": _random_bytes(16), "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
+        self._nonce: bytes = _random_bytes(16)
+        self.opening = {"nonce": self._nonce, "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
         self.opening_links: List[_Link] = []  # that OpenSession was sent on
         self.has_timed_out = False  # while the cluster was failing
         self.link: Optional[_Link] = None  # on which the session was last opened or attached
@@ -69,6 +71,8 @@ class _Session(_Task):
         self._was_combination_rejected = self._may_fill_quota = False
         self._is_attached = False  # the current link gets its events, and none was missed
         self._sent = -math.inf  # when the last request was sent
+        self._supervisor = _connect_supervisor()  # which must have seen this process alive before a session exists
+        self._is_listed = False  # with the supervisor
 
         # The claim.
         self.claim_sequence = 0  # of the claim that the cluster may have; 0: it has none
@@ -88,6 +92,17 @@ class _Session(_Task):
     def is_known_to(self, link: _Link) -> bool:
         """Report whether the ID means this session on a link. A cluster that was rebuilt reuses IDs, so otherwise the nonce must tell."""
         return self.link is not None and (link is self.link or link.life == self.link.life != 0)
+
+    def enlist(self) -> None:
+        """Have conch supervise end the session if this process dies."""
+        self._is_listed = True
+        self._supervisor.add(self.id, self._nonce)
+
+    def unlist(self) -> None:
+        """Tell conch supervise that the cluster has ended the session."""
+        if self._is_listed:
+            self._is_listed = False
+            self._supervisor.remove(self.id)
 
     def next_sequence(self) -> int:
         self.sequence += 1
@@ -223,6 +238,7 @@ class _Session(_Task):
         self._is_attached = len(self.opening_links) == 1  # the events of an earlier request may have gone to another link
         hold.session, hold.renewed, hold.deadline = str(self.id), self.acknowledged, self.acknowledged + self.ttl * _SAFE
         self.dispatcher.renewals.add(self, now)
+        self.enlist()
         if now - self.acknowledged > self.ttl / 6:
             self.dispatcher.renewals.renew_soon(self)
         if self._was_combination_rejected:
@@ -288,6 +304,7 @@ class _Session(_Task):
             self._on_claim_state(event.get("granted") or event["leads"])
 
     def on_session_end(self, event: _Message) -> None:
+        self.unlist()
         if event.get("reason") == "END_ENDED":  # by an operator
             self._hold.was_ended_by_operator = True
             self._hold.end("SESSION_OVER", re.sub(r"^session \d+", "its session", event["message"]))

@@ -16,9 +16,10 @@ import java.util.stream.Stream;
  * @param waitMillis 0 for a try-lock, or NEVER
  * @param heldClaims the claims of the option under, whose loss ends the wait
  * @param allowsLeader a leader or lock of the same name causes only a warning
+ * @param endsAtDeath conch supervise ends the session if this process dies
  */
 record ClaimSpec(String name, Request template, long ttlMillis, long sessionDelayMillis, long waitMillis, List<Claim> heldClaims,
-    boolean allowsLeader) {
+    boolean allowsLeader, boolean endsAtDeath) {
   static final long DEFAULT_TTL_MILLIS = 10_000;
   static final long DEFAULT_LOCK_DELAY_MILLIS = 5_500;
   private static final long MIN_TTL_MILLIS = 500;
@@ -99,7 +100,7 @@ record ClaimSpec(String name, Request template, long ttlMillis, long sessionDela
   }
 
   ClaimSpec withWait(long millis) {
-    return new ClaimSpec(name, template, ttlMillis, sessionDelayMillis, millis, heldClaims, allowsLeader);
+    return new ClaimSpec(name, template, ttlMillis, sessionDelayMillis, millis, heldClaims, allowsLeader, endsAtDeath);
   }
 
   /** Shortens the wait to a deadline of {@link Clock}. A wait without a limit and a try-lock stay as they are. */
@@ -114,7 +115,7 @@ record ClaimSpec(String name, Request template, long ttlMillis, long sessionDela
     }
     List<Long> all = Stream.concat(template.getAcquire().getUnderList().stream(), tokens.stream()).distinct().limit(MAX_UNDER).toList();
     Request extended = Request.newBuilder().setAcquire(template.getAcquire().toBuilder().clearUnder().addAllUnder(all)).build();
-    return new ClaimSpec(name, extended, ttlMillis, sessionDelayMillis, waitMillis, heldClaims, allowsLeader);
+    return new ClaimSpec(name, extended, ttlMillis, sessionDelayMillis, waitMillis, heldClaims, allowsLeader, endsAtDeath);
   }
 
   /** Returns the request for a session, with the part of the wait that is left. */

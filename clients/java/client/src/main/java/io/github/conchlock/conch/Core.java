@@ -182,6 +182,7 @@ final class Core {
     }
     next = Math.min(next, sessions.renew(now));
     transport.tick(now);
+    Supervisor.OF_PROCESS.flush();
     List.copyOf(watches).forEach(watch -> watch.tick(now));
     return next;
   }
@@ -194,6 +195,7 @@ final class Core {
     if (!isNeeded && !shutDown) {
       shutDown = true;
       transport.shutDown();
+      Supervisor.OF_PROCESS.flush();
     }
     return shutDown;
   }

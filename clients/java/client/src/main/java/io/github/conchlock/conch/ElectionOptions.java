@@ -33,7 +33,7 @@ public final class ElectionOptions {
   ClaimSpec toSpec(String name, String value) {
     CampaignRequest.Builder request = template.toBuilder().setName(name).setValue(ByteString.copyFromUtf8(value));
     return new ClaimSpec(name, Request.newBuilder().setCampaign(request).build(), ttlMillis, sessionDelayMillis, waitMillis,
-        List.of(), true);
+        List.of(), true, true);
   }
 
   /** Builds {@link ElectionOptions}. */

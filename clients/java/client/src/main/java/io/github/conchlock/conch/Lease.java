@@ -85,7 +85,8 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   /**
    * Sets a maximum hold time from now, which a later call can extend or shorten. The lease is lost when that time is over. The client
    * renews the lease only as far as that time, so a holder that dies keeps the lock until then, or for one TTL if that is shorter.
-   * The lock delay follows. The call waits for the cluster for up to 5 s, and ignores interrupts. It cannot extend the option atMost.
+   * The lock delay follows. Under conch supervise, a dead holder keeps the lock only with the option outliveClient.
+   * The call waits for the cluster for up to 5 s, and ignores interrupts. It cannot extend the option atMost.
    *
    * @throws LockLostException if another client may hold the lock
    * @throws ConchException with the code UNAVAILABLE if the cluster has not confirmed the renewal, which the client keeps trying

@@ -46,7 +46,7 @@ public final class LockOptions {
     AcquireRequest.Builder request = template.toBuilder().addItems(item.toBuilder().setName(name));
     otherNames.forEach(other -> request.addItems(item.toBuilder().setName(other)));
     return new ClaimSpec(name, Request.newBuilder().setAcquire(request).build(), ttlMillis, sessionDelayMillis, waitMillis, heldClaims,
-        allowsLeader);
+        allowsLeader, !outlivesClient);
   }
 
   /** Builds {@link LockOptions}. */
@@ -104,7 +104,10 @@ public final class LockOptions {
       return this;
     }
 
-    /** Keeps the lease of lock or tryLock held and renewed after {@link Conch#close}, until the lease itself is closed. */
+    /**
+     * Keeps the lease of lock or tryLock held and renewed after {@link Conch#close}, until the lease itself is closed. If the process
+     * dies, the lock lasts for its TTL and lock delay, also under conch supervise.
+     */
     public Builder outliveClient() {
       outlivesClient = true;
       return this;

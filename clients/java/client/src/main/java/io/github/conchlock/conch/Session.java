@@ -223,6 +223,9 @@ final class Session {
     }
     ended = true;
     core.sessions.remove(this);
+    if (claim.spec.endsAtDeath()) {
+      Supervisor.OF_PROCESS.remove(id);
+    }
     if (attachCall != null) {
       core.transport.cancel(attachCall);
     }

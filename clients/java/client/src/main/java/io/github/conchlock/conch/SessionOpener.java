@@ -38,6 +38,7 @@ final class SessionOpener {
   }
 
   void start() {
+    Supervisor.OF_PROCESS.connect(); // It must have seen this process alive before a session exists.
     startedAt = Clock.now();
     if (claim.spec.mayOpenSession() && startedAt >= core.sessions.separateClaimsUntil) {
       request.setCreatedUnixMs(System.currentTimeMillis());
@@ -99,6 +100,9 @@ final class SessionOpener {
     }
     Session session = new Session(core, claim, response.getSession(), nonce, startedAt);
     core.sessions.add(session);
+    if (claim.spec.endsAtDeath()) {
+      Supervisor.OF_PROCESS.add(session.id, nonce);
+    }
     claim.onOpened(session, response, startedAt, wasRepeated);
   }
 

@@ -148,6 +148,7 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
     Duration ttl = atMost.compareTo(MIN_TTL) < 0 ? MIN_TTL : min(atMost, maxTtl);
     Duration holdAtLeast = access == KeyAccess.WRITE ? min(atLeast, HOLD_AT_LEAST) : atLeast;
     // ShedLock frees a lock at lockAtMostFor, and nothing tells a task to stop, so a lock delay would not help.
+    // outliveClient also keeps conch supervise from freeing the lock of a dead holder before that time.
     LockOptions options = LockOptions.builder().ttl(ttl).lockDelay(Duration.ZERO).atLeast(holdAtLeast).outliveClient().allowLeader()
         .build();
     Lease lease = conch.tryLock(prefix + configuration.getName(), options).orElse(null);
