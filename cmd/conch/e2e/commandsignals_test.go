@@ -101,12 +101,16 @@ func checkOneSignal(r *commandRig, event signalEvent, variant string) {
 	case "wrapped": // The signal kills the shell, and the program outlives it.
 		args = []string{"--leftovers=wait", "--", "sh", "-c", `"$@"; exit`, "sh"}
 	}
-	c := r.start(append(args, "perl", "-e", signalLogger, variant)...)
+	r.start(append(args, "perl", "-e", signalLogger, variant)...).checkOneSignal(event)
+	r.startConch("lock", r.name, "--try", "--", "true").expectExit(0)
+}
+
+// checkOneSignal causes the event for a call that runs signalLogger.
+func (c *commandCall) checkOneSignal(event signalEvent) {
 	c.awaitFile("ready")
 	signalEach(c.processes()[:1], syscall.SIGCONT) // The guard forwards signals once it has started the probe.
 	c.awaitFile("continued")
 	pids := c.processes()
 	event.cause(c, slices.Clone(pids))
 	c.expectOneSignal(pids, event.signal)
-	r.startConch("lock", r.name, "--try", "--", "true").expectExit(0)
 }
