@@ -11245,8 +11245,8 @@ func (x *PlanRunRequest) GetDurationMs() uint64 {
 type PlanRunResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action PlanRunResponse_Action `protobuf:"varint,1,opt,name=action,proto3,enum=conch.v1.PlanRunResponse_Action" json:"action,omitempty"`
-	// If set, write this value to once/NAME before the action, but only while the lock is held and the
-	// key has mod_revision (0 if it is missing). If the key has changed, ask again.
+	// If set, write this value to once/NAME before the action, but only while the key has mod_revision
+	// (0 if it is missing). If the key has changed, ask again. The lock must be held too, except after `ended`.
 	Record      []byte    `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	ModRevision uint64    `protobuf:"varint,3,opt,name=mod_revision,json=modRevision,proto3" json:"mod_revision,omitempty"`
 	State       string    `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"` // opaque

@@ -110,8 +110,7 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		{groupServer, []*cobra.Command{server.DevCommand(), setup.InitCommand(), setup.JoinCommand(), server.ServeCommand()}},
 		{groupJobs, []*cobra.Command{jobs.CronCommand(), jobs.Command(), jobs.OnceCommand()}},
 		{groupLocks, []*cobra.Command{
-			locking.LockCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand(),
-			locking.SuperviseCommand(), locking.HandoverCommand(),
+			locking.LockCommand(), locking.LocksCommand(), locking.SuperviseCommand(), locking.TokenCommand(), locking.FenceCommand(),
 		}},
 		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
 		{groupData, []*cobra.Command{data.KVCommand(), data.SessionsCommand(), data.ImportCommand()}},

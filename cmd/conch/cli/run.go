@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/cli/jobs"
+	"github.com/conch-lock/conch/cmd/conch/cli/locking"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/run"
 )
@@ -38,6 +39,9 @@ func supervisesPrograms(root *cobra.Command, args []string) bool {
 // runCommandLine parses args, runs the selected command with a, prints its error, and returns the exit code.
 func runCommandLine(a *app.App, args []string) int {
 	root := newRootCommand(a)
+	if len(args) > 0 && args[0] == run.HandoverCommand {
+		root.AddCommand(locking.HandoverCommand())
+	}
 	cmd, err := jobs.ResolveOnceJobName(root, args)
 	selected, ownArgs, _ := root.Find(args) // cobra reports an unknown command later
 	err = cmp.Or(app.CheckSecretFileArgs(args), app.CheckClusterSecretArgs(selected, ownArgs), err)

@@ -53,10 +53,10 @@ first session opens if it could not end that session. On other systems than Linu
 	}
 }
 
-// HandoverCommand returns the hidden command that a guard becomes after conch has died.
+// HandoverCommand returns the command that a guard becomes after conch has died. It is not part of the tree that users see.
 func HandoverCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: run.HandoverCommand, Hidden: true, Args: app.ExactArgs("DEATHS"),
+		Use: run.HandoverCommand, Args: app.ExactArgs("DEATHS"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			return run.ExecuteWill(ctx, runopts.NewProgram(a), args[0])
 		}),
