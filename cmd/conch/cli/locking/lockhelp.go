@@ -9,9 +9,12 @@ SIGTERM immediately, and SIGKILL after --kill-after.
 
 After a loss, conch confirms the stop to the cluster as soon as all processes are gone, and the next
 holder starts. Without that confirmation, the cluster waits for the rest of --ttl and then for the lock
-delay (--lock-delay), so a crashed holder is replaced after --ttl plus the lock delay. If --lock-delay
-is shorter than --kill-after plus 0.5s, conch sends SIGKILL early, so that CMD is gone 0.5s before the
-lock delay ends. With --lock-delay 0, failover is fastest, but CMD has no time to clean up.
+delay (--lock-delay), as after the death of the machine. If --lock-delay is shorter than --kill-after
+plus 0.5s, conch sends SIGKILL early, so that CMD is gone 0.5s before the lock delay ends. With
+--lock-delay 0, failover is fastest, but CMD has no time to clean up.
+
+If conch is killed, a helper process kills CMD and its child processes. On Linux, the next holder then
+starts at once, or after --lock-delay if you have set it.
 
 For the cases in which two holders can still overlap, see docs/semantics.md.
 
