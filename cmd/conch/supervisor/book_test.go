@@ -34,10 +34,12 @@ func TestBookListsOnlySessionsWithWholeLines(t *testing.T) {
 				t.Errorf("%q: session %d has the nonce %x, want %s and a listed session", text, d.Session, d.Nonce, someNonce)
 			}
 		}
-		if slices.Sort(got); !slices.Equal(got, want) || b.count != len(want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) || b.count != len(want) {
 			t.Errorf("%q: the book lists %v and counts %d, want %v", text, got, b.count, want)
 		}
-		if b.remove(p); len(b.list(maxSessions)) > 0 || b.count != 0 {
+		b.remove(p)
+		if len(b.list(maxSessions)) > 0 || b.count != 0 {
 			t.Errorf("%q: the book counts %d sessions after their page was removed, want 0", text, b.count)
 		}
 	}

@@ -31,7 +31,8 @@ const (
 func listen() (listener *net.UnixListener, err error) {
 	for _, dir := range []string{"/dev/shm", os.TempDir()} {
 		path := filepath.Join(dir, "conch-supervise-"+rand.Text())
-		if listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path}); err == nil {
+		listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
+		if err == nil {
 			_ = os.Chmod(path, 0o666) // A worker may run as another user. Only the program's processes are heard.
 			return listener, nil
 		}
