@@ -131,7 +131,7 @@ func (run recipeRun) runSharedClusterWorkloads(ctx context.Context) {
 	if ttl := run.sys.ShortestTTL(); r.Queue && ttl > 0 {
 		run.runWithClients(ctx, "crash", 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 			return runTrials(c.trials, func() ([]table.Sample, error) {
-				return load.Crash(ctx, newHolderStarter(c.executable, run.sys, run.cluster, run.recipe), clients[0], "crash", ttl)
+				return load.Crash(ctx, newHolderStarter(c.executable, run.sys, run.cluster, run.recipe), clients[0].Lock, "crash", ttl)
 			})
 		})
 	}

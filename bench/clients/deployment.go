@@ -53,12 +53,12 @@ func (b *benchmark) startCluster(ctx context.Context, s server, withTLS bool) (*
 	defer cancel()
 	d := &deployment{scheme: "http://"}
 	if withTLS {
-		d.scheme, d.caFile, d.tls = "https://", filepath.Join(b.dir, "nodes-ca.pem"), &tls.Config{RootCAs: x509.NewCertPool()}
-		ca, err := os.ReadFile(d.caFile)
+		d.scheme, d.caFile = "https://", filepath.Join(b.dir, "nodes-ca.pem")
+		config, err := trust(d.caFile)
 		if err != nil {
 			return nil, err
 		}
-		d.tls.RootCAs.AppendCertsFromPEM(ca)
+		d.tls = config
 	}
 	placements, err := system.PlaceOnLoopback(nodeCount, nil)
 	if err != nil {
@@ -88,6 +88,14 @@ func (b *benchmark) startCluster(ctx context.Context, s server, withTLS bool) (*
 		return nil, fmt.Errorf("%s does not serve: %w", s, err)
 	}
 	return d, nil
+}
+
+// trust returns the TLS settings of a client that trusts the CA in a file.
+func trust(caFile string) (*tls.Config, error) {
+	ca, err := os.ReadFile(caFile)
+	config := &tls.Config{RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM(ca)
+	return config, err
 }
 
 func (d *deployment) enableAuthentication(ctx context.Context, conch, dir string) error {

@@ -6,6 +6,7 @@
 //
 // The table "cycles" compares the lock throughput of the Python and Node clients with aetcd, etcd3 and redis-py. It needs python3 with
 // pip, node with npm, and redis-server. The table "idle" has the cost of waiters, watches and semaphores, and needs the Java client too.
+// The table "deaths" has the time from a holder's SIGKILL to the next holder, and needs the Java client and PostgreSQL.
 package main
 
 import (
@@ -48,13 +49,19 @@ func main() {
 	flag.IntVar(&b.rounds, "rounds", 5, "number of rounds; each figure is their median")
 	flag.DurationVar(&b.window, "window", 600*time.Millisecond, "time for which one client is measured in a round")
 	data := flag.String("data", os.TempDir(), "directory for the data of the servers; it should be on a disk")
-	tables := flag.String("tables", "cycles,idle", "tables to measure, separated by commas")
+	tables := flag.String("tables", "cycles,idle,deaths", "tables to measure, separated by commas")
 	flag.StringVar(&b.against, "against", "", "source of another release, whose Python and Node clients get rows too")
 	flag.Parse()
 	b.tables = strings.Split(*tables, ",")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := b.run(ctx, *data); err != nil {
+	var err error
+	if flag.Arg(0) == etcdHolderRole {
+		err = holdInEtcd(ctx, flag.Arg(1), flag.Arg(2), flag.Arg(3))
+	} else {
+		err = b.run(ctx, *data)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
@@ -64,10 +71,10 @@ func (b *benchmark) run(ctx context.Context, data string) (err error) {
 	if b.rounds < 1 || b.window <= 0 {
 		return fmt.Errorf("-rounds is %d and -window is %v: both must be positive", b.rounds, b.window)
 	}
-	tables := map[string]func(context.Context) error{"cycles": b.compareCycles, "idle": b.compareIdleCosts}
+	tables := map[string]func(context.Context) error{"cycles": b.compareCycles, "idle": b.compareIdleCosts, "deaths": b.compareDeaths}
 	for _, name := range b.tables {
 		if tables[name] == nil {
-			return fmt.Errorf("-tables: %q must be cycles or idle", name)
+			return fmt.Errorf("-tables: %q must be cycles, idle or deaths", name)
 		}
 	}
 	b.dir, err = os.MkdirTemp(data, "conch-clients-")
@@ -87,7 +94,7 @@ func (b *benchmark) run(ctx context.Context, data string) (err error) {
 	return nil
 }
 
-// prepare builds Conch, and creates the certificates. For the table of cycles, it also installs the other systems.
+// prepare builds Conch, and creates the certificates. It also installs the other systems that the tables need.
 func (b *benchmark) prepare(ctx context.Context) (err error) {
 	const hosts = "127.0.0.1,localhost"
 	b.source, err = filepath.Abs("..")
@@ -107,12 +114,14 @@ func (b *benchmark) prepare(ctx context.Context) (err error) {
 	commands := [][]string{
 		{b.conchBinary, "certs", "create", "--dir", b.dir, "--node=n1=" + hosts, "--node=n2=" + hosts, "--node=n3=" + hosts},
 	}
-	if slices.Contains(b.tables, "cycles") {
+	if slices.Contains(b.tables, "cycles") || slices.Contains(b.tables, "deaths") {
 		var etcdSystem etcd.System
 		if err := etcdSystem.Prepare(ctx, b.dir); err != nil {
 			return err
 		}
 		b.etcdBinary = etcdSystem.Binary()
+	}
+	if slices.Contains(b.tables, "cycles") {
 		packages := filepath.Join(b.dir, "site-packages")
 		commands = append(commands,
 			[]string{"python3", "-m", "pip", "install", "--no-compile", "--target", packages, aetcdPackage, redisPackage},

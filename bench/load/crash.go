@@ -6,17 +6,19 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
 
 // Holder acquires a lock in a separate process, and returns a function that kills the process.
 type Holder func(ctx context.Context, lock string, ttl time.Duration) (kill func(), err error)
 
+// Waiter acquires a lock, and returns a function that releases the lock.
+type Waiter func(ctx context.Context, lock string) (unlock func(context.Context) error, err error)
+
 // Crash kills the holder of a lock for which a client waits, and measures the time from the kill until the waiter has the
 // lock. The kill comes at a random point between two keep-alives of the holder's session. Every client library here sends
 // a keep-alive after about a third of the TTL.
-func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, ttl time.Duration) ([]table.Sample, error) {
+func Crash(ctx context.Context, hold Holder, waiter Waiter, lock string, ttl time.Duration) ([]table.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*ttl+drainTimeout)
 	defer cancel()
 	kill, err := hold(ctx, lock, ttl)
@@ -30,7 +32,7 @@ func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, 
 	}
 	granted := make(chan grant, 1)
 	go func() { // The goroutine ends with the grant or with ctx.
-		unlock, err := waiter.Lock(ctx, lock)
+		unlock, err := waiter(ctx, lock)
 		granted <- grant{unlock, err, time.Now()}
 	}()
 	select {
