@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	// etcdHolderRole is the first argument of this program when it runs as the holder of a lock in etcd. The arguments of holdInEtcd follow.
+	// etcdHolderRole is the first argument of this program when it holds a lock in etcd. The arguments of holdInEtcd follow.
 	etcdHolderRole = "etcd-holder"
 	etcdLease      = 10 * time.Second
 	// readyLine is what a holder prints when it has its lock, as the programs of the package callers do.
@@ -183,7 +183,9 @@ func lockInEtcd(ctx context.Context, endpoint, caFile, name string) (unlock func
 	if err != nil {
 		return nil, err
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"https://" + endpoint}, TLS: config, Logger: zap.NewNop(), Context: ctx})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{"https://" + endpoint}, TLS: config, Logger: zap.NewNop(), Context: ctx,
+	})
 	if err != nil {
 		return nil, err
 	}
