@@ -2,10 +2,13 @@ package admin
 
 import (
 	"context"
+	"errors"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/sdk"
 )
+
+const nonceBytes = 16
 
 // Death names a session whose processes have all exited. Only a process that has seen them exit may report it, as the guard of conch lock
 // and conch supervise do. The report of a process that is merely unreachable lets two holders overlap.
@@ -30,6 +33,9 @@ func (c *Client) ReportDeath(ctx context.Context, d Death) error {
 	_, err := c.conn.Do(ctx, "end session", d.Session.String(), &api.Request{
 		Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Cell: cell, Session: session, Nonce: d.Nonce}},
 	}, idempotent)
+	if errors.Is(err, sdk.ErrInvalid) && len(d.Nonce) == nonceBytes { // The node does not know the request.
+		return sdk.ErrNotEnabled
+	}
 	if err != nil || d.Token == 0 { // While the session lives, the next request would count as a normal release.
 		return err
 	}

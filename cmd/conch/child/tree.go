@@ -6,6 +6,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,24 @@ func (t Tree) PeerOf(c *net.UnixConn) (peer Peer, ok bool) {
 	}
 	peer.Close()
 	return Peer{}, false
+}
+
+// ReapStrangers reaps the orphans that the first process of a container inherits from outside its command, as from kubectl exec. It
+// returns when ctx is done.
+func ReapStrangers(ctx context.Context) {
+	exited := make(chan os.Signal, 1)
+	signal.Notify(exited, unix.SIGCHLD)
+	defer signal.Stop(exited)
+	for {
+		select {
+		case <-exited:
+		case <-ctx.Done():
+			return
+		}
+		for _, pid := range withoutRunningGuards(readChildren(os.Getpid())) {
+			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // The process may still run.
+		}
+	}
 }
 
 // Peer is a process of a command.

@@ -58,7 +58,8 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 		return cmd, err
 	}
 	own = slices.DeleteFunc(slices.Clone(own), func(w string) bool { return w == "-h" || w == "--help" })
-	return cmd, app.UsageErrorf("put -- before the command: %s %s -- %s", cmd.CommandPath(), app.ShellQuote(own), app.ShellQuote(wrong))
+	corrected := slices.Concat(strings.Fields(cmd.CommandPath()), own, []string{"--"}, wrong)
+	return cmd, app.UsageErrorf("put -- before the command: %s", app.ShellQuote(corrected))
 }
 
 // protectNegativeNumbers moves the positional arguments behind -- if one of them is a negative number, which cobra would parse

@@ -75,6 +75,9 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 				return err
 			}
 			a.DefaultToLocalNode(cmd)
+			if app.TakesCommand(cmd) && cmd.ArgsLenAtDash() >= 0 {
+				app.BypassSupervisor(a)
+			}
 			if isAdministrative(cmd) {
 				app.UseSecretAsCredential(a, cmd)
 			}

@@ -130,6 +130,7 @@ func TestSupervisorHandsOverOnlyAfterAllWorkHasEnded(t *testing.T) {
 		{name: "killed supervisor", check: checkKilledSupervisor, settings: withSurvivors},
 		{name: "surviving child", check: checkSurvivingChild, settings: plainOnly},
 		{name: "client of a daemon", check: checkSupervisedDaemonClient, settings: plainOnly},
+		{name: "guarded client of a daemon", check: checkSupervisedGuard, settings: plainOnly},
 		{name: "work of a daemon", check: checkSupervisedDaemonWork, settings: plainOnly},
 		{name: "copied environment", check: checkCopiedEnvironment, settings: plainOnly},
 		{name: "killed worker", check: checkKilledWorker, settings: []commandSetting{inService}, sample: commandSettings},
@@ -178,6 +179,19 @@ func checkSupervisedDaemonClient(_ *testing.T, r *commandRig) {
 	r.expectHolder(true)
 }
 
+func checkSupervisedGuard(_ *testing.T, r *commandRig) {
+	// The script outlasts the inner guard, so the supervisor cannot see the client.
+	const script = `conch lock $NAME --lock-delay=0 -- "$0"; until test -e checked; do sleep 0.02; done`
+	c := r.startConch("supervise", "--", "sh", "-c", script, r.fakeDocker())
+	c.awaitFile("ready")
+	inner := c.processes()[3:]
+	signalEach(inner[:1], syscall.SIGKILL)
+	c.awaitDeath(inner)
+	must(r.t, os.WriteFile(filepath.Join(r.dir, "checked"), nil, 0o600))
+	c.expectExit(0)
+	r.expectHolder(true)
+}
+
 func checkSupervisedDaemonWork(_ *testing.T, r *commandRig) {
 	c, holder := r.superviseHolder(`cat /proc/$$/environ > env; eval "$0"`)
 	r.startDaemonWork()
@@ -190,7 +204,10 @@ func checkCopiedEnvironment(_ *testing.T, r *commandRig) {
 	donor.awaitFile("ready")
 	// The path is spelled differently, so that the holder does not count as the work of a daemon.
 	r.env = append(r.env, "CONCH_SUPERVISOR=/"+strings.TrimSpace(fileText(r.dir, "socket")))
-	r.start("--", "sh", "-c", ": > granted; exec sleep 1000").awaitFile("granted")
+	outsider := r.start("--lock-delay=0")
+	outsider.await("the outsider has the lock", func() bool {
+		return strings.Contains(runConch(r.t.Context(), r.dir, r.env, "locks", "ls").out, r.name+" ")
+	})
 	donor.kill(donor.processes()[2])
 	r.expectHolder(true)
 }

@@ -71,7 +71,7 @@ func (s *supervisor) tryHandover(ctx context.Context, session admin.Death) error
 // describe returns the cause of a failed handover, and its remedy.
 func (s *supervisor) describe(err error) string {
 	if errors.Is(err, sdk.ErrNotEnabled) {
-		return "a quick handover needs Conch 1.9.0 on all nodes"
+		return "a quick handover needs feature level 8: upgrade all nodes, and remove --max-level"
 	}
 	return s.program.Messages.DescribeError(err) + "; set CONCH_URL to the URL that the program uses"
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,9 +17,6 @@ import (
 )
 
 const (
-	// readInterval is the least time between two reads of a connection. A busy library writes two lines for each lock, and waking the
-	// supervisor for each line would slow the program.
-	readInterval = 5 * time.Millisecond
 	// readBufferBytes holds the lines that a socket can queue.
 	readBufferBytes = 16 << 10
 	// acceptRetryInterval is the pause after a failure to accept a connection, as when the descriptors have run out.
@@ -55,18 +51,22 @@ func (s *supervisor) accept(running context.Context, listener *net.UnixListener,
 			c.Close()
 			continue
 		}
-		s.tasks.Go(func() { s.serve(running, c, peer, tree) })
+		s.tasks.Go(func() {
+			defer peer.Close()
+			if paced, err := newPacedConn(running, c); err == nil {
+				s.serve(running, paced, peer, tree)
+			}
+		})
 	}
 }
 
 // serve records the sessions of a connection, and handles the death of its process.
-func (s *supervisor) serve(running context.Context, c *net.UnixConn, peer child.Peer, tree child.Tree) {
-	defer peer.Close()
+func (s *supervisor) serve(running context.Context, c *pacedConn, peer child.Peer, tree child.Tree) {
 	died := make(chan bool, 1)
 	go func() { // This goroutine ends when the peer is closed.
 		hasExited := peer.AwaitExit(running)
 		if hasExited {
-			_ = c.CloseRead() // A forked child can keep the connection of a dead process open.
+			c.closeRead() // A forked child can keep the connection of a dead process open.
 		}
 		died <- hasExited
 	}()
@@ -76,10 +76,10 @@ func (s *supervisor) serve(running context.Context, c *net.UnixConn, peer child.
 }
 
 // read records the lines of a connection, until it or the program has ended.
-func (s *supervisor) read(running context.Context, c *net.UnixConn) *page {
-	defer c.Close()
-	defer context.AfterFunc(running, func() { _ = c.CloseRead() })() // What was written before is still read.
-	p, in := &page{nonces: map[sdk.SessionID]nonce{}}, bufio.NewReaderSize(&pacedReader{in: c, running: running}, readBufferBytes)
+func (s *supervisor) read(running context.Context, c *pacedConn) *page {
+	defer c.close()
+	defer context.AfterFunc(running, c.closeRead)()
+	p, in := &page{nonces: map[sdk.SessionID]nonce{}}, bufio.NewReaderSize(c, readBufferBytes)
 	for {
 		line, err := in.ReadSlice('\n')
 		if err != nil && err != bufio.ErrBufferFull {
@@ -87,23 +87,6 @@ func (s *supervisor) read(running context.Context, c *net.UnixConn) *page {
 		}
 		s.book.record(p, line)
 	}
-}
-
-// pacedReader waits for readInterval after a read that has emptied its source, for as long as the program runs.
-type pacedReader struct {
-	in       io.Reader
-	running  context.Context
-	wasEmpty bool
-}
-
-// Read implements io.Reader.
-func (r *pacedReader) Read(buffer []byte) (int, error) {
-	if r.wasEmpty {
-		sleep(r.running, readInterval)
-	}
-	n, err := r.in.Read(buffer)
-	r.wasEmpty = n < len(buffer)
-	return n, err
 }
 
 // sleep waits for d, and returns false if ctx is done first.

@@ -60,6 +60,9 @@ func Run(ctx context.Context, a *run.Program, cmd []string) error {
 	wills := make(chan *child.Will)
 	s.tasks.Go(func() { s.updateWill(running, wills) })
 	s.tasks.Go(func() { s.checkHandover(running) })
+	if os.Getpid() == 1 {
+		s.tasks.Go(func() { child.ReapStrangers(running) })
+	}
 	signals, stop := child.ListenAsProgram()
 	defer stop()
 	inherited := slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, Variable+"=") })

@@ -2,11 +2,13 @@ package app
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/cmd/conch/supervisor"
 	"github.com/conch-lock/conch/internal/clusterurl"
 )
 
@@ -90,6 +92,16 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 		}
 	}
 	return environmentWith(a, not, own)
+}
+
+// BypassSupervisor keeps the sessions of this process from an enclosing conch supervise, but not those of its command. After a death, only
+// the command's guard has seen whether work may continue.
+func BypassSupervisor(a *App) {
+	if _, ok := a.Getenv(supervisor.Variable); ok {
+		inherited := a.Environ()
+		a.Environ = func() []string { return slices.Clone(inherited) }
+		_ = os.Unsetenv(supervisor.Variable) // The name is valid.
+	}
 }
 
 // CallEnvironment returns the environment for another conch process that connects with the settings of this process. Unlike
