@@ -2,7 +2,7 @@
 //
 // The tests need root and cgroup v1, and belong to three suites:
 //
-//   - kubernetes: the page, placement, scraping by Prometheus, a restore from S3, and a certificate of the user's own.
+//   - kubernetes: the page, placement, scraping by Prometheus, a restore from S3, a certificate of the user's own, and conch supervise.
 //   - kubernetes-faults: one replica, the deletion of all pods, members without pods, the loss of a node, and the plain manifests.
 //   - kubernetes-upgrades: upgrades from the previous release, and securing an open cluster.
 //

@@ -28,6 +28,11 @@ func conchImage(tag, binary string) image {
 	return image{"conch:" + tag, `["/usr/bin/conch"]`, `add "$1" usr/bin/conch`, []string{binary}}
 }
 
+// pauseImage is the image of each pod's sandbox.
+func pauseImage(t testing.TB) image {
+	return image{"pause:latest", `["/sleep", "1000000"]`, `add "$1" sleep`, []string{programs.Path(t, "busybox")}}
+}
+
 // baseImages returns the sandbox image, Conch's image under two tags, and the image of the page's application.
 func baseImages(t testing.TB) []image {
 	conch, err := cluster.Build(t.Context(), t.TempDir())
@@ -37,7 +42,7 @@ func baseImages(t testing.TB) []image {
 for name in sleep tail; do ln -s sh bin/$name; done
 for name in migrate cleanup; do printf '#!/bin/sh\necho "$0 has token $CONCH_TOKEN"\n' >app/$name; chmod 755 app/$name; done`
 	return []image{
-		{"pause:latest", `["/sleep", "1000000"]`, `add "$1" sleep`, []string{busybox}},
+		pauseImage(t),
 		{"app:latest", `[]`, app, []string{conch, busybox, absolute(t, "testdata/holders.sh")}},
 		conchImage("latest", conch), conchImage("next", conch),
 	}
