@@ -22,6 +22,9 @@ func Command(args []string) int {
 	if spec := os.Getenv(clientSpecVariable); spec != "" {
 		return runClientProcess(spec) // A run started this process as a client. See worker.go.
 	}
+	if spec := os.Getenv(contenderSpecVariable); spec != "" {
+		return runContenderProcess(spec)
+	}
 	var cfg config
 	f := flag.NewFlagSet("chaos procs", flag.ExitOnError)
 	cfg.registerFlags(f)

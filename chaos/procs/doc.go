@@ -21,13 +21,15 @@
 //     follow all changes while the history is compacted. Everything is recorded. Short-lived conch lock and
 //     conch once calls with default flags, in a second cell, must succeed
 //     whenever a quorum is healthy for their whole timeout. Sharded workers in that cell restart and are cut off,
-//     and no shard may run twice.
+//     and no shard may run twice. Contenders for one lock run there under conch lock and conch supervise, each with a child
+//     process that writes to a file. Their conch or program is killed, paused or cut off, and their writes must not overlap.
 //  2. Up to four faults are active at a time: one or all processes are killed, terminated, paused or restarted;
 //     links are cut in one or both directions, flap or drop packets; client and peer connections break; Raft
 //     leadership moves; power fails; an fsync fails; log output is not read; clients are paused or killed.
 //     The schedule covers every kind of fault before it deliberately repeats one.
 //  3. Periodically, and at the end, all faults heal, and every client must make progress within 15 seconds and the default lock delay.
-//     The shards must be spread evenly by then.
+//     The shards must be spread evenly by then, and a contender must write. At the end, a quick handover must have followed
+//     a kill of conch lock, of conch supervise, and of a supervised program.
 //     Finally, package check verifies the whole history, and the nodes are shut down.
 //
 // A run with -sites has its own clients and faults. Each site has one node and clients with a TTL of 10 s, and the links between

@@ -20,6 +20,9 @@ func TestMain(m *testing.M) {
 	if spec := os.Getenv(clientSpecVariable); spec != "" {
 		os.Exit(runClientProcess(spec)) // This program runs as a client process.
 	}
+	if spec := os.Getenv(contenderSpecVariable); spec != "" {
+		os.Exit(runContenderProcess(spec))
+	}
 	testenv.Reset()
 	os.Exit(m.Run())
 }

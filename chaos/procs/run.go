@@ -93,6 +93,7 @@ type runner struct {
 	watchClients   []*sdk.Client   // The clients that the watch consumers use.
 	failedCommands []failedCommand // Valid after stopClients.
 	shards         shardFleet
+	deaths         deathFleet
 	started        bool // The run has tried to start the nodes.
 
 	mu sync.Mutex // Guards cfg.out.
@@ -390,6 +391,9 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 	if err := r.startShardWorkers(work, &wg); err != nil {
 		return err
 	}
+	if err := r.startContenders(work, &wg); err != nil {
+		return err
+	}
 	faultsBegan, n := now(), newNemesis(r, fs, fs.availableKinds())
 	end := time.Now().Add(r.cfg.length)
 	for last := false; !last && ctx.Err() == nil && len(r.history.Violations()) == 0; {
@@ -401,6 +405,7 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 		faultCtx, cancel := context.WithDeadline(ctx, healAt)
 		var disturbing sync.WaitGroup
 		disturbing.Go(func() { r.shards.disturb(faultCtx) })
+		disturbing.Go(func() { r.deaths.disturb(faultCtx) })
 		err := n.injectUntilDone(faultCtx)
 		cancel()
 		disturbing.Wait()
@@ -416,10 +421,12 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 			return nil
 		}
 		r.awaitEvenShares(ctx, healed)
+		r.awaitHolder(ctx, healed)
 		if last && report.faultTime < r.cfg.length+maxExtension && !r.reachedMinimum(report) {
 			last, end = false, time.Now().Add(r.cfg.healInterval)
 		}
 	}
+	r.requireQuickHandovers(ctx)
 	return ctx.Err()
 }
 
@@ -467,5 +474,6 @@ func (r *runner) tearDown() {
 			_ = c.Close()
 		}
 	}
+	r.deaths.close()
 	r.destroyCluster()
 }
