@@ -231,7 +231,8 @@ func (r *runner) awaitHolder(ctx context.Context, since instant) (w resourceWrit
 			return w, true
 		}
 		if took := now() - since; progressOverdue(took, hostStallTime(r.outages.listOutages(), since, now())) {
-			r.history.Violation("liveness: no contender has held the lock %q for %v without faults", contenderLock, took.Round(time.Millisecond))
+			r.history.Violation("liveness: no contender has held the lock %q for %v without faults",
+				contenderLock, took.Round(time.Millisecond))
 			break
 		}
 	}
@@ -252,8 +253,11 @@ func (r *runner) requireQuickHandovers(ctx context.Context) {
 			return
 		}
 		victims := r.deaths.contenders[w.Contender].victims()
-		i := slices.IndexFunc(victims, func(v victim) bool { return slices.Contains(missing, v) })
-		r.deaths.kill(w, victims[max(i, 0)])
+		wanted := slices.DeleteFunc(slices.Clone(victims), func(v victim) bool { return !slices.Contains(missing, v) })
+		if len(wanted) > 0 {
+			victims = wanted
+		}
+		r.deaths.kill(w, victims[kills/contenderCount%len(victims)])
 	}
 }
 

@@ -99,7 +99,8 @@ func (o overlap) isExplainedByStall(outages []outage) bool {
 func (l *deathLedger) violations(outages []outage) (list []string) {
 	for _, o := range l.overlaps() {
 		if !l.isExplainedByPause(o, outages) && !o.isExplainedByStall(outages) {
-			list = append(list, fmt.Sprintf("deaths: token %d began to write at %v, and token %d wrote until %v", o.next, o.from, o.token, o.to))
+			list = append(list, fmt.Sprintf("deaths: token %d began to write at %v, and token %d wrote until %v",
+				o.next, o.from, o.token, o.to))
 		}
 	}
 	return list
