@@ -123,8 +123,8 @@ func (p proc) sendSignal(sig unix.Signal) error {
 func killDescendants(onExit func(pid int, status unix.WaitStatus)) (killed, left bool) {
 	progress := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		began, signaled := time.Now(), false
-		for _, p := range descendants() {
+		began, signaled, living := time.Now(), false, descendants()
+		for _, p := range living {
 			if p.sendSignal(unix.SIGKILL) == nil {
 				killed, signaled = true, true
 			}
@@ -139,7 +139,7 @@ func killDescendants(onExit func(pid int, status unix.WaitStatus)) (killed, left
 			return killed, false
 		case reaped:
 			progress, pause = time.Now(), time.Millisecond
-		case !signaled, time.Since(progress) > unkillableTimeout:
+		case !signaled && len(living) > 0, time.Since(progress) > unkillableTimeout: // A zombie's other threads may still be exiting.
 			return killed, true
 		}
 	}

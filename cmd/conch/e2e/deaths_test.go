@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/tier"
 )
 
@@ -24,6 +25,7 @@ func TestGuardHandsOverOnlyAfterAllWorkHasEnded(t *testing.T) {
 	lockOnly, plainOnly := []string{"lock"}, []commandSetting{plainSetting}
 	runCommandCases(t, tier.Commands, []commandCase{
 		{name: "killed conch", check: checkGuardHandsOver, settings: withSurvivors, sample: withSurvivors},
+		{name: "command with threads", check: checkGuardAwaitsThreads, verbs: lockOnly, settings: plainOnly},
 		{name: "explicit lock delay", check: checkGuardKeepsLockDelay, verbs: lockOnly, settings: plainOnly},
 		{name: "client of a daemon", check: checkGuardWithDaemonClient, verbs: lockOnly, settings: withSurvivors},
 		{name: "work of a daemon", check: checkGuardWithDaemonWork, verbs: lockOnly, settings: plainOnly},
@@ -81,6 +83,21 @@ func (r *commandRig) startDaemonWork() {
 func checkGuardHandsOver(_ *testing.T, r *commandRig) {
 	c := r.start("--kill-after=5m", "--", "sh", "-c", stubbornScript) // The lock delay follows --kill-after.
 	c.awaitFile("ready")
+	c.kill(c.processes()[0])
+	r.expectHandover()
+}
+
+// checkGuardAwaitsThreads has processes that look like zombies while their last thread frees their memory.
+func checkGuardAwaitsThreads(t *testing.T, r *commandRig) {
+	programs.Require(t, "python3")
+	const program = `
+import sys, threading, time
+memory = b"x" * (64 << 20)
+for _ in range(16): threading.Thread(target=time.sleep, args=(1000,)).start()
+open(sys.argv[1], "w")`
+	c := r.start("--", "sh", "-c", `python3 -c "$0" a & python3 -c "$0" b & wait`, program)
+	c.awaitFile("a")
+	c.awaitFile("b")
 	c.kill(c.processes()[0])
 	r.expectHandover()
 }
