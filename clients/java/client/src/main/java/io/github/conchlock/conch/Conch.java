@@ -120,9 +120,9 @@ public final class Conch implements AutoCloseable {
 
   /**
    * Waits for a lock, runs the task on the current thread, and releases the lock. If the lock is lost, the thread is interrupted. That
-   * interrupt is cleared when the task ends. If the task throws after a cancellation (a loss, an interrupt or {@link #close}), the next
-   * holder starts one lock delay after the cancellation, because work in other threads or processes may still run. Otherwise the next
-   * holder starts as soon as the task ends.
+   * interrupt is cleared when the task ends. If the task throws after a cancellation (a loss, an interrupt, a TimeoutException or
+   * {@link #close}), the next holder starts one lock delay after the cancellation, because work in other threads or processes may still
+   * run. Otherwise the next holder starts as soon as the task ends.
    *
    * @throws NotGrantedException if the time for waiting is over
    * @throws LockLostException if the lock was lost before the task ended; an exception of the task is then suppressed. The loss of an

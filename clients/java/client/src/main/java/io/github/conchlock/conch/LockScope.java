@@ -123,7 +123,7 @@ final class LockScope {
         cancelled.add(scope.claim);
       }
     }
-    if (!isOwnInterrupt && Interrupts.hasCaused(failure)) {
+    if ((!isOwnInterrupt && Interrupts.hasCaused(failure)) || Interrupts.isTimeout(failure)) {
       noteCancellation(); // Java does not tell when the application interrupted the thread, so the latest possible time counts.
     }
     long cancelledAt = cancelled.stream().mapToLong(held -> held.cancelledAt).filter(time -> time != Clock.NEVER).max().orElse(Clock.NEVER);

@@ -12,7 +12,11 @@ import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -122,6 +126,29 @@ class ConfirmationTest extends ClusterFixture {
       throw failure;
     })));
     assertFalse(isFree(name));
+  }
+
+  @Test
+  void timeoutOfAWaitForATaskKeepsTheLock() {
+    CompletableFuture<Void> task = new CompletableFuture<>();
+    assertThrows(TimeoutException.class, () -> conch.withLock(name, LONG_DELAY, lease -> task.get(1, TimeUnit.MILLISECONDS)));
+    assertFalse(isFree(name));
+    task.orTimeout(1, TimeUnit.MILLISECONDS);
+    assertThrows(CompletionException.class, () -> conch.withLock(name + "cause", LONG_DELAY, lease -> task.join()));
+    assertFalse(isFree(name + "cause"));
+  }
+
+  @Test
+  void retryOfAJobWaitsOutTheLockDelayAfterATimeout() throws Exception {
+    JobOptions options = JobOptions.builder().attempts(2).ttl(HOUR).lockDelay(Duration.ofSeconds(3)).build();
+    long began = Clock.now();
+    conch.once(name, Schedule.every(Duration.ofDays(366)), options, (lease, run) -> {
+      if (run.attempt() == 1) {
+        throw new TimeoutException();
+      }
+    });
+    long waitedMillis = Clock.now() - began;
+    assertTrue(waitedMillis >= 3_000, "the first attempt had " + waitedMillis + " ms to stop");
   }
 
   @Test
