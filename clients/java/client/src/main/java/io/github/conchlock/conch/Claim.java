@@ -49,6 +49,8 @@ final class Claim {
   boolean wasReleasedWhileHeld;
   /** The holder has not used the lock, and gives it up with {@link Lease#cancel}. */
   boolean isCancelled;
+  /** False after a job's function has ended, because the job's result is recorded even without the lock. */
+  volatile boolean warnsOfLoss = true;
   /** The end that the holder has set with {@link Lease#expireAfter}. */
   long expiresAt = Clock.NEVER;
   /** Completes when the warning about a loss has been logged. */
@@ -287,7 +289,7 @@ final class Claim {
       granted.completeExceptionally(reason);
       release();
     } else if (!isGivenUp) {
-      lossLogged = core.workers.log(Level.WARNING, "lost " + reason.getMessage());
+      lossLogged = core.workers.log(warnsOfLoss ? Level.WARNING : Level.DEBUG, "lost " + reason.getMessage());
       innerWaits.forEach(wait -> wait.completeExceptionally(reason));
     }
   }

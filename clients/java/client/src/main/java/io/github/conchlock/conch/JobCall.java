@@ -152,6 +152,7 @@ final class JobCall<E extends Exception> {
     } catch (Exception | Error e) {
       failure = e;
     }
+    lease.claim.warnsOfLoss = false;
     PlanRunResponse done = PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
     boolean isEnclosingLost = LockScope.enclosingClaims().stream().anyMatch(outer -> outer.involuntaryLoss() != null);
     boolean mayRetry = retries && !isEnclosingLost && !(failure instanceof InterruptedException) && !(failure instanceof Error);

@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
@@ -73,6 +74,22 @@ class OnceTest extends ClusterFixture {
     String operations = relay.takeOperations();
     assertTrue(operations.matches("(ATTACH_SESSION )?PLAN_RUN TXN.*"), operations);
     assertFalse(other.once(name, YEARLY, JobOptions.builder().attempts(2).build(), NEVER_RUNS).ran());
+  }
+
+  @Test
+  void jobThatEndedUnderItsLockCausesNoWarningOfALoss() throws Exception {
+    List<String> losses = new CopyOnWriteArrayList<>();
+    onMessage(message -> message.startsWith("lost " + name), record -> losses.add(record.getMessage()));
+    CompletableFuture<Lease> held = new CompletableFuture<>();
+    JobOptions options = JobOptions.builder().ttl(Duration.ofSeconds(2)).build();
+    Background<JobResult> call = start(() -> conch.once(name, YEARLY, options, (lease, run) -> {
+      held.complete(lease);
+      beginOutage();
+    }));
+    held.get().onLost().get();
+    relay.refusing = false;
+    assertTrue(call.get().ran()); // The call waits until a warning of the loss is logged.
+    assertEquals(List.of(), losses);
   }
 
   @Test
