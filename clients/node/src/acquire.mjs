@@ -10,6 +10,7 @@ import { describeRejection, detailsOf, toError } from "./wire.mjs";
 /** @import { ClaimOptions } from "./options.mjs" */
 
 const firstTakeTimeoutMs = 15_000; // after which the engine gives back a grant that the caller has not taken
+const minRequeuedHoldMs = 1_000; // a shorter maximum hold time may be over before any grant arrives, so a retry might never succeed
 
 /**
  * Waits for a grant, and returns the result of begin. After an error, the request is withdrawn. A waiter outlasts an outage and a
@@ -26,7 +27,8 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     signal.throwIfAborted();
     for (const outer of options.under) if (outer.isOver() && outer.isLost) throw outer.reason;
   };
-  let takeTimeoutMs = firstTakeTimeoutMs;
+  const { atMostMs = Infinity } = options.fields; // an untaken grant uses up its maximum hold time
+  let takeTimeoutMs = Math.min(firstTakeTimeoutMs, atMostMs / 10);
   for (let hasWaited = false; ; hasWaited = true) {
     throwIfEnded();
     const hold = new Hold(core, options, waitMs, { hasWaited, takeTimeoutMs });
@@ -50,10 +52,12 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     const { mayStayHeld, hasSession } = await hold.close();
     throwIfEnded();
     // Without the engine's event, the grant has ended before this thread could use it.
-    const { failure, mayRequeue } = hold.failed ?? { failure: ending, mayRequeue: ending?.code === "SESSION_OVER" };
+    const { failure, mayRequeue: isGone } = hold.failed ?? { failure: ending, mayRequeue: ending?.code === "SESSION_OVER" };
+    const hasExpired = failure.code === "CLAIM_EXPIRED";
+    const mayRequeue = isGone || (hasExpired && atMostMs >= minRequeuedHoldMs);
     const error = requestError(hold, failure);
-    const hasMissedGrant = Boolean(hold.token);
-    if (hasMissedGrant) takeTimeoutMs *= 2;
+    const hasMissedGrant = Boolean(hold.token) && !hasExpired;
+    if (hasMissedGrant) takeTimeoutMs = Math.min(2 * takeTimeoutMs, atMostMs / 5);
     // Only the cluster can say that a lock is held, so a call whose wait is over still tries the lock.
     const wasLastTry = hasWaited && waitMs === 0 && !hasMissedGrant;
     waitMs &&= Math.max(0, waitDeadline - now());

@@ -12,6 +12,11 @@ import { lossyValue } from "./wire.mjs";
 /** @import { ClaimOptions } from "./options.mjs" */
 /** @import { Predecessor } from "./types.mjs" */
 
+const toleratedHoldLossMs = 1_000; // of a short maximum hold time, which the round trips before the work may use up
+
+/** Why work has not begun under a grant. */
+export const shortHoldTime = "too little of its maximum hold time (atMostMs) was left to begin the work";
+
 /** The fencing tokens of the locks and leaderships of all clients. @type {Set<number>} */
 const ownTokens = new Set();
 
@@ -167,10 +172,17 @@ export class Hold {
     return this.#ending !== undefined;
   }
 
-  /** Reports whether the request was granted, and enough of its session remains to begin work. */
+  /** Reports whether the request was granted, and enough of its session and of its maximum hold time remains to begin work. */
   mayBeTaken() {
     if (!this.isOver() && now() > this.#takeBy) this.end("SESSION_OVER", "the grant was about to expire when the event loop could take it");
+    if (this.isHoldTimeShort()) this.end("CLAIM_EXPIRED", shortHoldTime);
     return this.#ending === undefined;
+  }
+
+  /** Reports whether more than a quarter of the maximum hold time is gone, so that work which relies on that time must not begin. */
+  isHoldTimeShort() {
+    const { atMostMs } = this.fields;
+    return Boolean(atMostMs) && atMostMs - (this.#maxHoldDeadline - now()) > Math.max(atMostMs / 4, toleratedHoldLossMs);
   }
 
   /** Takes the grant for the caller, unless the engine has given it back. The engine then reports the reason. */

@@ -11,13 +11,15 @@ import { session, token } from "./fake-node.mjs";
 
 const ttlMs = 600_000;
 const takeTimeoutMs = 15_000;
+const givenBack = { failure: { code: "SESSION_OVER", message: "given back" }, mayRequeue: true };
 
 /** Returns a session of the engine that has handed a grant to its caller, with its events and the tasks that follow it. */
 function handOver() {
   const grantSlots = new GrantSlots();
   const slot = grantSlots.allocate();
   const [events, followers] = [[], []];
-  const host = { grantSlots, labels: {}, emit: (event) => events.push(event), toCallerTime: (time) => time };
+  const supervisor = { connect() {}, add() {} };
+  const host = { grantSlots, supervisor, labels: {}, emit: (event) => events.push(event), toCallerTime: (time) => time };
   const dispatcher = { expireAt() {}, tasks: { has: () => true } };
   const renewals = { add() {}, remove() {} };
   const engine = { host, dispatcher, renewals, router: {}, emptySessions: new Set(), add: (task) => followers.push(task), remove() {} };
@@ -54,7 +56,7 @@ test("an untaken grant that an operator breaks is cancelled without its caller",
 });
 
 /** Calls acquire with an engine that grants each request, after a function has had the chance to spoil the grant. Returns the requests. */
-async function acquireWith(spoil) {
+async function acquireWith(spoil, options = {}, failed = givenBack) {
   const grantSlots = new GrantSlots();
   const commands = [];
   let report;
@@ -67,12 +69,12 @@ async function acquireWith(spoil) {
   };
   const post = ({ op }) => {
     if (op !== "close") return;
-    report({ type: "failed", failure: { code: "SESSION_OVER", message: "given back" }, mayRequeue: true });
+    if (failed) report({ type: "failed", ...failed });
     report({ type: "closed", last: true });
   };
   const thread = { grantSlots, post, yieldIfDue() {}, drain() {}, retain() {}, release() {} };
   const core = { thread, start, holds: new Set(), log() {} };
-  await acquire(core, new ClaimOptions("locks", "job", {}), new AbortController().signal, () => {});
+  await acquire(core, new ClaimOptions("locks", "job", options), new AbortController().signal, () => {});
   return commands;
 }
 
@@ -84,4 +86,25 @@ test("a call allows twice the time after each grant that was given back", async 
 test("no work begins under a grant that is about to expire", async () => {
   const commands = await acquireWith(({ attempt, grant }) => attempt === 1 && Object.assign(grant, { takeBy: now() - 1 }));
   assert.equal(commands.length, 2);
+});
+
+test("an untaken grant may use up a tenth of its maximum hold time, and later a fifth", async () => {
+  for (const [atMostMs, wanted] of [[18_000, [1_800, 3_600, 3_600]], [200_000, [15_000, 30_000, 40_000]]]) {
+    const commands = await acquireWith(({ attempt, giveBack }) => attempt < 3 && giveBack(), { atMostMs });
+    assert.deepEqual(commands.map((command) => command.takeTimeoutMs), wanted);
+  }
+});
+
+test("a call queues again if its grant has lost much or all of its maximum hold time", async () => {
+  const atMostMs = 600_000;
+  const expired = { failure: { code: "CLAIM_EXPIRED", message: "expired" }, mayRequeue: false };
+  for (const [leftMs, failed, wanted] of [[590_000, null, 1], [400_000, null, 2], [-1, null, 2], [-1, expired, 2]]) {
+    const spoil = ({ attempt, grant }) => attempt === 1 && Object.assign(grant, { maxHoldDeadline: now() + leftMs });
+    assert.equal((await acquireWith(spoil, { atMostMs }, failed)).length, wanted, `${leftMs} ms were left`);
+  }
+});
+
+test("a try-lock whose grants keep expiring ends", async () => {
+  const spoil = ({ grant }) => Object.assign(grant, { maxHoldDeadline: now() });
+  await assert.rejects(acquireWith(spoil, { atMostMs: 600_000, waitMs: 0 }, null), { name: "ConchError", code: "CLAIM_EXPIRED" });
 });
