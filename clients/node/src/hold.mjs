@@ -312,7 +312,7 @@ export class Hold {
     if (!this.#isSettled) {
       this.#isRetained = true;
       this.core.thread.retain();
-      if (delayMs) this.core.thread.noteDelayedRelease(delayMs);
+      if (delayMs) this.core.thread.noteDelayedRelease(delayMs, this.#lockDelayMs);
       this.core.thread.post({ op: "close", id: this.#id, ...how });
     }
     return this.#closed.promise;

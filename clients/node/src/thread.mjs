@@ -60,8 +60,8 @@ export class EngineThread {
   #grantSlots;
   /** @type {RemainingWork | undefined} */
   #remainingWork;
-  /** @type {number[]} */
-  #delayEnds = []; // when the delayed releases are due
+  /** @type {{ dueAt: number, lockDelayMs: number }[]} */
+  #delayedReleases = [];
   #retained = 0;
   #lastID = 0;
   /** @type {Map<number, (event: any) => void>} */
@@ -128,11 +128,11 @@ export class EngineThread {
     if (this.#commands.length === 1) Promise.resolve().then(() => this.#flush());
   }
 
-  /** Lets an exit wait for a release that is delayed. @param {number} delayMs */
-  noteDelayedRelease(delayMs) {
+  /** Lets an exit wait for a release that is delayed. @param {number} delayMs The rest of the lock delay. @param {number} lockDelayMs */
+  noteDelayedRelease(delayMs, lockDelayMs) {
     const time = now();
-    if (this.#delayEnds[0] < time) this.#delayEnds = this.#delayEnds.filter((end) => end >= time);
-    this.#delayEnds.push(time + delayMs);
+    if (this.#delayedReleases[0]?.dueAt < time) this.#delayedReleases = this.#delayedReleases.filter(({ dueAt }) => dueAt >= time);
+    this.#delayedReleases.push({ dueAt: time + delayMs, lockDelayMs });
   }
 
   /** Handles the events that have arrived, although the event loop is busy. */
@@ -196,8 +196,10 @@ export class EngineThread {
     if (!this.#send || !this.#listeners.size) return;
     this.#worker?.unref(); // so that it does not count as work
     const time = now();
-    const delaysMs = this.#delayEnds.map((end) => end - time).filter((ms) => ms > 0);
-    const skipsDelays = delaysMs.length > 0 && !this.#remainingWork?.exists(this.#worker);
+    const pending = this.#delayedReleases.filter(({ dueAt }) => dueAt > time);
+    const delaysMs = pending.map(({ dueAt }) => dueAt - time);
+    const lockDelayMs = pending.reduce((longest, release) => Math.max(longest, release.lockDelayMs), 0);
+    const skipsDelays = delaysMs.length > 0 && !this.#remainingWork?.exists(lockDelayMs, this.#worker);
     const delayMs = skipsDelays ? 0 : delaysMs.reduce((longest, ms) => (ms <= maxExitDelayMs ? Math.max(longest, ms) : longest), 0);
     const done = new Int32Array(new SharedArrayBuffer(4));
     this.#commands.push({ op: "exit", done, skipsDelays });

@@ -97,12 +97,14 @@ test("close waits for the lock delay of a function that it has cancelled", async
 
 describe("an exit during the lock delay", { concurrency: true }, () => {
   const child = 'child_process.spawn("cat", { stdio: ["pipe", "ignore", "ignore"] })'; // ends with its parent
+  const killedChild = 'new Promise((resolve) => child_process.exec("cat", { signal: AbortSignal.abort() }, () => {}).on("exit", resolve))';
   const thread = 'new worker_threads.Worker("setInterval(() => {}, 1000)", { eval: true })';
   const cases = {
     "releases at once if the program ends by itself": { end: "", releases: 1 },
     "releases at once if no work is left": { releases: 1 },
     "releases at once if the child has ended": { during: 'await events.once(child_process.spawn("true"), "exit")', releases: 1 },
     "keeps the lock for a child": { during: child, releases: 0 },
+    "keeps the lock for the commands of a killed shell": { during: `await ${killedChild}`, releases: 0 },
     "keeps the lock for an unreferenced child": { during: `${child}.unref()`, releases: 0 },
     "keeps the lock for an older child": { before: child, releases: 0 },
     "keeps the lock for a thread": { during: `${thread}.unref()`, releases: 0 },
