@@ -1,0 +1,52 @@
+// A job starts only under a lock that is held, and that has most of its maximum hold time left.
+
+import { skip } from "./virtual-clock.mjs";
+import assert from "node:assert";
+import { test } from "node:test";
+import { Client } from "../conch.mjs";
+import { session, startFakeNode } from "./fake-node.mjs";
+
+const options = { everyMs: 86_400_000, ttlMs: 36_000_000, atMostMs: 3_600_000 };
+const recorded = { succeeded: true, results: [{ txn: { succeeded: true } }] };
+
+async function start(t, handlers) {
+  const node = await startFakeNode(t, {
+    planRun: ({ ended }) => (ended ? { action: "DONE" } : { action: "RUN", run: {}, record: "started" }),
+    txn: () => recorded,
+    ...handlers,
+  });
+  const client = new Client(node.endpoint, { logger: { info() {}, warn() {} } });
+  t.after(() => client.close());
+  return { node, client };
+}
+
+test("a job does not start under a lock that was lost while the start was recorded", async (t) => {
+  const { node, client } = await start(t, {
+    txn(_, stream) {
+      stream.push({ claim: { session, error: { code: "CLAIM_BROKEN", message: "broken" } } });
+      return recorded;
+    },
+  });
+  const job = t.mock.fn();
+  await assert.rejects(client.once("job", options, job), { name: "Lost", code: "CLAIM_BROKEN" });
+  assert.deepEqual([job.mock.callCount(), node.sent("release").length], [0, 1]);
+});
+
+test("an attempt fails if much of its maximum hold time passes while the start is recorded", async (t) => {
+  const { node, client } = await start(t, { txn: () => skip(options.atMostMs / 2) ?? recorded });
+  const job = t.mock.fn();
+  await assert.rejects(client.once("job", options, job), { name: "ConchError", code: "CLAIM_EXPIRED" });
+  assert.deepEqual([job.mock.callCount(), node.sent("planRun").at(-1).exitCode], [0, 1]);
+});
+
+test("jobs that block the event loop each start with their maximum hold time, and record one start", async (t) => {
+  const { node, client } = await start(t);
+  const job = (lock) => {
+    const leftMs = lock.remainingMs();
+    skip(0.7 * options.atMostMs);
+    return leftMs;
+  };
+  const results = await Promise.allSettled(["a", "b"].map((name) => client.once(name, options, job)));
+  for (const { value, reason } of results) assert(value?.value > 0.9 * options.atMostMs, reason ?? `${value.value} ms were left`);
+  assert.equal(node.sent("txn").length, 2);
+});
