@@ -8,6 +8,12 @@ const cancelledAtByError = new WeakMap();
 /** The names of the errors of an aborted signal. The client may never have seen that signal. */
 const abortNames = ["AbortError", "TimeoutError"];
 
+/** Reports whether exec or execSync has killed its child, as after a timeout. @param {any} error */
+const isFromKilledChild = (error) => error.killed === true || (error.code === "ETIMEDOUT" && /^spawnSync/.test(error.syscall));
+
+/** Reports whether an error or one of its causes says that a child process was killed. @param {unknown} error */
+export const hasKilledChild = (error) => causesOf(error).values().some(isFromKilledChild);
+
 /** Returns an error with its chain of causes. If await using throws too, its error is wrapped. @param {any} error */
 export function causesOf(error) {
   const causes = new Set();
@@ -27,5 +33,5 @@ export function cancellationTimeOf(error) {
   const causes = [...causesOf(error)];
   const times = causes.flatMap((cause) => cancelledAtByError.get(cause) ?? []);
   if (times.length) return Math.max(...times);
-  return causes.some((cause) => abortNames.includes(cause.name)) ? now() : -Infinity;
+  return causes.some((cause) => abortNames.includes(cause.name) || isFromKilledChild(cause)) ? now() : -Infinity;
 }

@@ -1,7 +1,7 @@
 // The caller's side of one acquisition, from its request to its release. The engine's Session does the rest.
 
 import { AsyncResource } from "node:async_hooks";
-import { cancellationTimeOf, causesOf, markCancellation } from "./cancellation.mjs";
+import { cancellationTimeOf, causesOf, hasKilledChild, markCancellation } from "./cancellation.mjs";
 import { now } from "./clock.mjs";
 import { Lost, hasCode } from "./errors.mjs";
 import { logStandby } from "./standby-log.mjs";
@@ -288,6 +288,7 @@ export class Hold {
     if (cancelledAt === -Infinity) return;
     this.#confirmAt = Math.max(this.#confirmAt, cancelledAt + this.#lockDelayMs);
     markCancellation(error, cancelledAt);
+    if (hasKilledChild(error)) this.core.thread.noteKilledChild();
     this.#reportCancellationToOuter(cancelledAt);
   }
 

@@ -135,6 +135,11 @@ export class EngineThread {
     this.#delayedReleases.push({ dueAt: time + delayMs, lockDelayMs });
   }
 
+  /** Keeps an exit from skipping the lock delay. Node does not report the children of execSync. */
+  noteKilledChild() {
+    this.#remainingWork?.noteKilledChild();
+  }
+
   /** Handles the events that have arrived, although the event loop is busy. */
   drain() {
     for (let received; this.#port && (received = receiveMessageOnPort(this.#port)); ) this.#receive(received.message);

@@ -1,8 +1,10 @@
 // Cancelled work gets the lock delay to stop, whatever has cancelled it. rules.test.mjs has the cases of a loss.
 
 import assert from "node:assert";
+import { exec, execSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Client } from "../conch.mjs";
 import { startFakeNode } from "./fake-node.mjs";
 import { runProgram } from "./helpers.mjs";
@@ -80,6 +82,17 @@ test("the abort of a signal that only the work has got delays the release, and a
   assert.deepEqual(await released(), ["failed"]);
 });
 
+test("a command that its timeout has killed delays the release, and a command that fails does not", async (t) => {
+  const { client, released } = await start(t);
+  const works = {
+    killed: () => promisify(exec)("exec sleep 600", { timeout: 1 }),
+    "killed synchronously": () => execSync("exec sleep 600", { timeout: 1 }),
+    failed: () => promisify(exec)("false"),
+  };
+  for (const [name, work] of Object.entries(works)) await assert.rejects(client.lock(name, forever, work));
+  assert.deepEqual(await released(), ["failed"]);
+});
+
 test("close waits for the lock delay of a function that it has cancelled", async (t) => {
   const { node, client } = await start(t);
   const lockDelayMs = 300;
@@ -105,6 +118,7 @@ describe("an exit during the lock delay", { concurrency: true }, () => {
     "releases at once if the child has ended": { during: 'await events.once(child_process.spawn("true"), "exit")', releases: 1 },
     "keeps the lock for a child": { during: child, releases: 0 },
     "keeps the lock for the commands of a killed shell": { during: `await ${killedChild}`, releases: 0 },
+    "keeps the lock after a timeout of execSync": { during: 'child_process.execSync("exec sleep 600", { timeout: 1 })', releases: 0 },
     "keeps the lock for an unreferenced child": { during: `${child}.unref()`, releases: 0 },
     "keeps the lock for an older child": { before: child, releases: 0 },
     "keeps the lock for a thread": { during: `${thread}.unref()`, releases: 0 },
