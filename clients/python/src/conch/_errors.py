@@ -6,6 +6,7 @@ import logging
 from typing import Any, Mapping, Optional, Tuple
 
 _log = logging.getLogger("conch")
+_LATE_START = "too little of its maximum hold time (at_most) was left for the work to start, as when the event loop is blocked"
 
 
 class ConchError(Exception):
@@ -38,6 +39,10 @@ def _invalid(name: str, problem: str) -> ConchError:
 
 def _client_closed() -> ConchError:
     return ConchError("CLOSED", "the client is closed")
+
+
+def _started_late(name: str) -> ConchError:
+    return ConchError("CLAIM_EXPIRED", f"{name}: {_LATE_START}")
 
 
 def _forked() -> ConchError:

@@ -164,10 +164,11 @@ class _Hold(_HoldState):
         self._has_temporary_keys = self._has_temporary_keys or temporary
         await self._write_key(key, {"put": {"key": key, "value": value, "session": self.session if temporary else 0}}, blocking)
 
-    async def apply_txn(self, key: str, txn: _Message, blocking: bool) -> bool:
-        """Run a transaction on a key, but only while the lock is held. Report whether its comparisons have succeeded."""
+    async def apply_txn(self, key: str, txn: _Message, blocking: bool) -> _Message:
+        """Run a transaction on a key, but only while the lock is held. Return its response."""
         done = await self._write_key(key, {"txn": txn}, blocking)
-        return bool(done["results"][0]["txn"].get("succeeded"))
+        response: _Message = done["results"][0]["txn"]
+        return response
 
     async def _write_key(self, key: str, operation: _Message, blocking: bool) -> _Message:
         is_held = {"target": "HELD_LOCK", "key": self.name, "number": self.token}

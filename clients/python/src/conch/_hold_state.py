@@ -33,6 +33,7 @@ class _HoldState:
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
         self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.take_deadline = math.inf  # when the grant is given back, unless its caller has taken it
+        self.start_deadline = math.inf  # from then on, too little of the maximum hold time is left for work to start
         self.next_renewal: Optional[_Event] = None  # for which the caller waits before it takes the grant
 
         # How it ends.
@@ -56,6 +57,9 @@ class _HoldState:
     def decide_delivery(self, deliver: bool) -> bool:
         """Report whether the caller gets the hold. The caller may race with the engine or Client.close, and the first decides."""
         return self._delivery.setdefault("first", deliver)
+
+    def is_too_late_to_start(self) -> bool:
+        return _now() >= self.start_deadline
 
     def is_live(self) -> bool:
         """Report whether the claim is still requested or held. A deadline that has passed ends it."""

@@ -15,7 +15,7 @@ from ._callers import _caller
 from ._cancellation import _CancellationCheck
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
-from ._errors import ConchError, Lost, NotGranted, _forked
+from ._errors import _LATE_START, ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
 from ._loss import _delay_if_cancelled, _LossHandler
 from ._messages import _is_transient
@@ -115,6 +115,9 @@ async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
     assert hold
 
     async def run() -> Tuple[Any, Optional[BaseException]]:
+        if hold.is_too_late_to_start():  # other tasks have run since the grant was taken
+            hold.end("CLAIM_EXPIRED", _LATE_START)
+            return None, hold.over()
         hold.waiter = weakref.ref(_caller())  # so that a campaign in the same election is still recognized as a deadlock
         cancellation = _CancellationCheck()
         try:

@@ -14,13 +14,14 @@ from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
 from ._dispatcher import _SILENCE_TIMEOUT
 from ._engine import _Engines, _process_has_token
-from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
+from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _started_late
 from ._events import _Ticket, _wait_for, _wait_for_cleanup
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _enclosing_holds, _Holds, _protecting_holds
 from ._loss import _LossHandler
 from ._messages import _is_transient, _utf8
 from ._options import _Options
+from ._retry_log import _RetryLog
 from ._scope import _Scope
 from ._session import _OUTAGE_GRACE, _SESSION_ENDED, _Wait
 from ._waiting import _Waiting
@@ -32,6 +33,8 @@ _CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
 _INTERRUPTED_WAIT = 1.0  # seconds for which an interrupted caller waits for its withdrawal
 _REQUEUE_PAUSE = 0.5  # seconds at most
 _TAKE_TIMEOUT = 15.0  # seconds in which a caller must take its first grant; the time doubles with each grant that is given back
+_TAKE_PART = 0.1  # of a maximum hold time; it replaces _TAKE_TIMEOUT if it is shorter
+_MAX_MISSED_GRANTS = 10  # after which a call with a timeout gives up, and any other call warns
 _EXIT_PAUSE = 2 * _EXIT_TIMEOUT  # for which a daemon thread keeps waiting at exit, so that it ends with the process and prints no error
 
 _WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
@@ -60,7 +63,8 @@ class _Lock:
         outer = _enclosing_holds()
         waiting = _Waiting(began, wait, named + _protecting_holds(outer, caller) if outer else named[:], blocking)
         has_waited = False  # until then an unreachable cluster is an error, because the endpoints may be wrong
-        is_repeated, take_timeout = False, _TAKE_TIMEOUT
+        is_repeated, missed_grants, missed_log = False, 0, None
+        take_timeout = min(_TAKE_TIMEOUT, self.options.at_most * _TAKE_PART or math.inf)
         while True:
             waiting.check_outer()
             hold = self._new_hold(scope, caller, waiter, blocking, scoped)
@@ -80,13 +84,17 @@ class _Lock:
                     await _wait_for((), _EXIT_PAUSE, blocking)
                     raise ConchError("CLOSED", "the process is exiting") from None
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.engine.dispatcher.served > -math.inf)
-                may_requeue = not waiting.has_lost_outer() and _may_requeue(e, hold, has_waited)
+                is_missed = isinstance(e, ConchError) and (hold.is_overdue or e.code == "CLAIM_EXPIRED")
+                missed_grants += is_missed
+                may_requeue = not waiting.has_lost_outer() and _may_requeue(e, hold, has_waited, is_missed)
                 # A grant that the caller has missed says nothing about other holders, so it is worth a late attempt.
-                is_in_time = waiting.has_time_left() or hold.is_overdue or (bool(hold.token) and not is_repeated)
-                hold.requeues = may_requeue and is_in_time
+                may_be_late = missed_grants < _MAX_MISSED_GRANTS if is_missed else bool(hold.token) and not is_repeated
+                hold.requeues = may_requeue and (waiting.has_time_left() or may_be_late)
                 hold.give_back()
                 if not hold.requeues:
-                    error = _outage_error(hold) if may_requeue and isinstance(e, Lost) else _error_for_waiter(e, hold, waiting)
+                    error = _error_for_waiter(e, hold, waiting)
+                    if may_requeue and isinstance(e, Lost):
+                        error = _started_late(hold.name) if is_missed else _outage_error(hold)
                     await _await_withdrawal(hold, error, blocking)
                     if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
                         raise _client_closed() from None
@@ -95,6 +103,9 @@ class _Lock:
                     raise error from None
                 cause = "the program was blocked, so its grant was given back" if hold.is_overdue else str(e)
                 _log_later(logging.INFO, "%s; requesting %r again", cause, hold.name)
+            if is_missed and missed_grants >= _MAX_MISSED_GRANTS:
+                missed_log = missed_log or _RetryLog()
+                missed_log.warn("%r: %s; requesting it again", hold.name, _started_late(hold.name))
             await _withdraw_for_certain(hold, waiting)
             is_repeated = True
             if hold.is_overdue:
@@ -102,6 +113,9 @@ class _Lock:
 
     def _deliver(self, hold: _Hold, caller: _Caller) -> None:
         self._check_conflict(hold)
+        if hold.is_too_late_to_start():  # the engine may have been stalled too
+            hold.is_overdue = True
+            raise _started_late(hold.name)
         self.holds.remember(caller, hold)
         if not hold.decide_delivery(True):
             raise hold.over() or _client_closed()
@@ -228,11 +242,11 @@ async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> 
         raise lost
 
 
-def _may_requeue(error: BaseException, hold: _Hold, has_waited: bool) -> bool:
+def _may_requeue(error: BaseException, hold: _Hold, has_waited: bool, is_missed: bool) -> bool:
     """Report whether a wait has ended without an answer: by a missed grant, a session that the cluster does not know, or an outage."""
     if not isinstance(error, ConchError) or hold.was_ended_by_operator:
         return False
-    return hold.is_overdue or error.code in _SESSION_ENDED or (has_waited and _is_transient(error))
+    return is_missed or error.code in _SESSION_ENDED or (has_waited and _is_transient(error))
 
 
 def _outage_error(hold: _Hold) -> ConchError:

@@ -51,6 +51,11 @@ class _Options(NamedTuple):
         """The seconds that the work gets to stop after a loss."""
         return self.session_ttl - self.ttl + float(self.fields.get("lockDelayMs", 0)) / 1000
 
+    @property
+    def at_most(self) -> float:
+        """The maximum hold time in seconds, or 0."""
+        return float(self.fields.get("atMostMs", 0)) / 1000
+
     def excludes(self, other: _Options) -> bool:
         """Report whether this request cannot be granted while the other request is held."""
         if self.kind != other.kind or self.fields.get("any") or other.fields.get("any") or self.fields.get("preempt"):

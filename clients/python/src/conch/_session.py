@@ -25,6 +25,8 @@ _SAFE = 0.9  # of the TTL: the part in which the holder may rely on its session
 _MAX_COMBINED_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 _OUTAGE_GRACE = 1.0  # seconds after its timeout for which a waiter awaits the response of a cluster that is failing
+# Work may start until this part of its maximum hold time has passed, or these seconds if they are longer, which round trips may need.
+_MAX_UNUSED_PART, _MIN_START_TIME = 0.2, 1.0
 _SESSION_ENDED = "SESSION_NOT_FOUND", "SESSION_OVER"
 _random_bytes = getattr(os, "getrandom", os.urandom)  # urandom releases the interpreter lock, so the engine would queue behind callers
 
@@ -355,7 +357,10 @@ class _Session(_Task):
             return
         hold.names = grant["names"] if hold.options.fields.get("any") else [item["name"] for item in hold.options.items]
         hold.name, hold.grant = hold.names[0], grant
-        hold.take_deadline = _now() + self._wait.take_timeout
+        if at_most := hold.options.at_most:
+            granted = hold.max_hold_deadline - at_most
+            hold.start_deadline = min(granted + max(at_most * _MAX_UNUSED_PART, _MIN_START_TIME), hold.max_hold_deadline)
+        hold.take_deadline = min(_now() + self._wait.take_timeout, hold.start_deadline)
         hold.token = grant["token"]
         dispatcher.renewals.deadline = min(dispatcher.renewals.deadline, hold.deadline)
         dispatcher.inspect_at = min(dispatcher.inspect_at, hold.deadline, hold.max_hold_deadline)
