@@ -162,3 +162,24 @@ def test_a_period_ends_at_the_local_time_after_the_offset_has_changed(name):
     at = f"{(change - timedelta(hours=12)).astimezone(Changing()):%H:%M}"
     run = conch.once(name, lambda *_: None, every=86400, at=at, zone=Changing()).run
     assert run.end - run.begin == timedelta(hours=25)
+
+
+@pytest.mark.parametrize(("cleanup_fails", "exit_code"), [(False, 0), (True, 1)])
+def test_a_cancellation_that_the_job_catches_ends_the_call_after_the_result_is_recorded(name, cleanup_fails, exit_code):
+    async def main():
+        async def job(lock, run):
+            try:
+                if run.attempt == 1:
+                    call.cancel()
+                await asyncio.sleep(0)
+            except asyncio.CancelledError:
+                if cleanup_fails:
+                    raise OSError("cannot roll back") from None
+
+        async with conch.AsyncClient() as client:
+            call = asyncio.create_task(client.once(name, job, every=YEAR, attempts=2, lock_delay=0))
+            await asyncio.wait([call])
+            assert call.cancelled()
+
+    asyncio.run(main())
+    assert [(run["attempt"], run["exit"]) for run in record(name)["runs"]] == [(1, exit_code)]

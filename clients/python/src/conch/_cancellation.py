@@ -21,10 +21,12 @@ class _CancellationCheck:
 
     def was_cancelled(self, error: BaseException) -> bool:
         """Report whether work that has ended with an exception was cancelled. A library may have replaced CancelledError."""
-        if not self._task:
-            return False
-        task = self._task()
-        return (task is not None and task.cancelling() > self._earlier_requests) or self._stems_from_cancellation(error)
+        return self._task is not None and (self.is_requested() or self._stems_from_cancellation(error))
+
+    def is_requested(self) -> bool:
+        """Report whether the task was cancelled since the work began, even if the work has caught that."""
+        task = self._task() if self._task else None
+        return task is not None and task.cancelling() > self._earlier_requests
 
     def _stems_from_cancellation(self, error: BaseException) -> bool:
         """Find a cancellation within the work. asyncio.timeout and TaskGroup leave no trace of it in the task."""

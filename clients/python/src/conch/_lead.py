@@ -20,7 +20,7 @@ from ._events import _wait_for
 from ._loss import _delay_if_cancelled, _LossHandler
 from ._messages import _is_transient
 from ._options import _accepts
-from ._retry_log import _describe_error, _RetryLog
+from ._retry_log import _describe_error, _log_failed_cleanup, _RetryLog
 from ._workers import _log_later
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
@@ -71,7 +71,7 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
                     shutdown = _find_shutdown(e, handled) if isinstance(e, Exception) else e
                     if shutdown is None or shutdown is e:
                         raise
-                    _log_failed_cleanup(name, e)
+                    _log_failed_cleanup("election", name, e)
                     raise shutdown from None
                 finally:
                     lost = not leader.locked()
@@ -137,7 +137,7 @@ async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
     except asyncio.CancelledError:
         cleanup_error = None if task.cancelled() else task.result()[1]
         if isinstance(cleanup_error, Exception):
-            _log_failed_cleanup(leader.name, cleanup_error)
+            _log_failed_cleanup("election", leader.name, cleanup_error)
         elif cleanup_error is not None:
             raise cleanup_error from None
         raise
@@ -165,10 +165,6 @@ def _find_shutdown(error: Exception, handled: Optional[BaseException]) -> Option
         seen.append(id(context))
         context = context.__context__
     return None
-
-
-def _log_failed_cleanup(name: str, error: BaseException) -> None:
-    _log_later(logging.WARNING, "election %r: %s; this happened during the shutdown", name, _describe_error(error), error=error)
 
 
 def _may_repeat_campaign(error: Exception, retry: bool, waits_forever: bool) -> bool:

@@ -25,5 +25,10 @@ class _RetryLog:
             _log_later(logging.WARNING, message, name, cause, error=error if traceback else None)
 
 
+def _log_failed_cleanup(kind: str, name: str, error: BaseException) -> None:
+    """Log the exception of a function whose caller gets the exception of a shutdown instead. kind is election or job."""
+    _log_later(logging.WARNING, "%s %r: %s; this happened during the shutdown", kind, name, _describe_error(error), error=error)
+
+
 def _describe_error(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
