@@ -27,6 +27,12 @@ final class Acquirer {
     return acquire(core, spec, user, granted -> Futures.await(granted, intervalMillis, check));
   }
 
+  /** Is acquire, but withdraws the claim if the future abort fails first, and throws its ConchException. */
+  static Claim acquire(Core core, ClaimSpec spec, Thread user, CompletableFuture<Void> abort) throws InterruptedException {
+    checkInterrupt();
+    return acquire(core, spec, user, granted -> Futures.await(CompletableFuture.anyOf(granted, abort)));
+  }
+
   static Claim acquireUninterruptibly(Core core, ClaimSpec spec, Thread user) {
     return acquire(core, spec, user, Futures::join);
   }
@@ -58,12 +64,19 @@ final class Acquirer {
         core.workers.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
       } catch (Exception | Error failure) {
         withdrawOrWarn(claim);
-        if (failure instanceof InterruptedException && enclosing.stream().anyMatch(outer -> outer.involuntaryLoss() != null)) {
-          Thread.currentThread().interrupt(); // The interrupt may be the application's own. Otherwise its scope clears the flag.
-          checkHeld(enclosing);
+        if (failure instanceof InterruptedException) {
+          checkInterruptCause(enclosing);
         }
         throw failure;
       }
+    }
+  }
+
+  /** Is called after an InterruptedException, and throws the loss of an enclosing claim, which may have caused the interrupt. */
+  static void checkInterruptCause(List<Claim> enclosing) {
+    if (enclosing.stream().anyMatch(outer -> outer.involuntaryLoss() != null)) {
+      Thread.currentThread().interrupt(); // The interrupt may be the application's own. Otherwise its scope clears the flag.
+      checkHeld(enclosing);
     }
   }
 

@@ -63,6 +63,8 @@ final class Claim {
   long interruptedAt = Clock.NEVER;
   /** When the timer releases a lock whose function has ended, but whose work may still run. */
   long releaseAt = Clock.NEVER;
+  /** When the timer resigns for a leader that has failed its health check, even if its function still runs. */
+  private long resignAt = Clock.NEVER;
   /** The lock was granted at the moment at which its caller gave up. */
   private boolean wasAbandoned;
 
@@ -234,7 +236,7 @@ final class Claim {
       end(new ConchException(Code.NOT_HOLDER, "the thread " + user.getName() + " has ended without unlocking it"));
       release();
     }
-    if (now >= releaseAt) {
+    if (now >= Math.min(releaseAt, resignAt)) {
       release();
     }
     // The work may still run, so the session's lock delay must pass first, and the claim's lock delay must apply afterwards.
@@ -300,11 +302,30 @@ final class Claim {
     needsRelease = true;
   }
 
+  /**
+   * Ends the leadership of a leader that has failed its health check. The session is renewed until the resignation, which follows the
+   * end of the function, or one lock delay from now. It takes the lock of the core itself.
+   */
+  void stepDown(ConchException cause) {
+    synchronized (core) {
+      if (loss() == null && !transferring) {
+        resignAt = Clock.now() + spec.totalDelayMillis();
+        needsRelease = true;
+        end(cause);
+        session.renewing = true;
+      }
+    }
+  }
+
+  boolean hasSteppedDown() {
+    return resignAt != Clock.NEVER;
+  }
+
   /** Gives the claim up, whatever its state. */
   Release release() {
     ConchException loss = loss();
     if (release == null) {
-      release = new Release(this, loss != null && !loss.code().equals(ConchException.CLOSED));
+      release = new Release(this, loss != null && !loss.code().equals(ConchException.CLOSED) && !hasSteppedDown());
       wasReleasedWhileHeld = loss == null || transferring;
       user = null;
       end(new ConchException(Code.NOT_HOLDER, "it was released"));

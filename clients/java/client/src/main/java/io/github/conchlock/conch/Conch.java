@@ -162,6 +162,9 @@ public final class Conch implements AutoCloseable {
    * @throws NotGrantedException if the time for waiting is over
    */
   public Leadership elect(String name, String value, ElectionOptions options) throws InterruptedException {
+    if (options.health != null) {
+      throw ConchException.invalid(name + ": elect runs no health check; call lead instead");
+    }
     return new Leadership(Acquirer.acquire(core, options.toSpec(name, value), null));
   }
 
@@ -173,13 +176,14 @@ public final class Conch implements AutoCloseable {
   /**
    * Runs a singleton worker on the current thread: it campaigns, runs the task while this client leads, and resigns. A loss interrupts
    * the task. After a loss, an outage or an exception of the task, which is logged, it campaigns again, with a pause that grows from
-   * 0.1 s to 15 s. It returns when the task returns as the leader.
+   * 0.1 s to 15 s. It returns when the task returns as the leader. Only a {@link ElectionOptions.Builder#healthCheck health check} replaces
+   * a leader whose task hangs. The call never runs two tasks at once, so it logs errors while a task ignores its loss.
    *
    * @throws InterruptedException if the application interrupts the thread, and the task passes that on or keeps the flag
    * @throws ConchException if the client is closed, the time for waiting is over, or the options are invalid
    */
   public void lead(String name, String value, ElectionOptions options, Task<Leadership, ?> task) throws InterruptedException {
-    LeadLoop.run(core, options.toSpec(name, value), Objects.requireNonNull(task));
+    LeadLoop.run(core, options.toSpec(name, value), options.health, Objects.requireNonNull(task));
   }
 
   /** Runs the job on the current thread with the default options, unless it already ran in this period on any machine. */

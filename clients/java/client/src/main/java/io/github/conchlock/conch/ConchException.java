@@ -6,6 +6,7 @@ import java.util.Arrays;
 /** The cluster has rejected a request, or no node responds. */
 public class ConchException extends RuntimeException {
   static final String CLOSED = "CLOSED";
+  static final String UNHEALTHY = "UNHEALTHY";
   private static final long serialVersionUID = 1;
 
   private final String code;
@@ -42,7 +43,7 @@ public class ConchException extends RuntimeException {
     return new ConchException(Code.INVALID_ARGUMENT, description);
   }
 
-  /** Returns the error code of the API, such as {@code HELD}, or one of the client's codes {@code CLOSED} and {@code CLOCK_SKEW}. */
+  /** Returns the error code of the API, such as {@code HELD}, or the client's {@code CLOSED}, {@code CLOCK_SKEW} or {@code UNHEALTHY}. */
   public String code() {
     return code;
   }

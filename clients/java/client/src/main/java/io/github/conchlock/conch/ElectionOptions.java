@@ -5,12 +5,15 @@ import io.github.conchlock.conch.internal.api.CampaignRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.Callable;
 
 /** The options of a candidate. They are immutable, and can be used for any number of campaigns. */
 public final class ElectionOptions {
   /** A candidate with the priority 0 and a TTL of 10 s, which waits without a limit. */
   public static final ElectionOptions DEFAULTS = builder().build();
 
+  final CandidateHealth.Settings health; // null without a health check
   private final CampaignRequest template;
   private final long ttlMillis;
   private final long sessionDelayMillis;
@@ -23,6 +26,8 @@ public final class ElectionOptions {
     ttlMillis = builder.ttlMillis;
     sessionDelayMillis = builder.sessionDelayMillis();
     waitMillis = builder.waitMillis;
+    health = builder.healthCheck == null ? null : new CandidateHealth.Settings(
+        builder.healthCheck, builder.healthIntervalMillis, builder.healthTimeoutMillis, builder.healthFailures);
   }
 
   /** Returns a builder that starts with the default options. */
@@ -42,6 +47,10 @@ public final class ElectionOptions {
     private boolean preempt;
     private long tenureMillis;
     private long agingMillis;
+    private Callable<Boolean> healthCheck;
+    private long healthIntervalMillis = 2_000;
+    private long healthTimeoutMillis = 5_000;
+    private int healthFailures = 3;
 
     private Builder() {}
 
@@ -74,9 +83,49 @@ public final class ElectionOptions {
       return this;
     }
 
+    /**
+     * Lets {@link Conch#lead} campaign and lead only while the check passes. The check fails if it throws, returns false or times out.
+     * It runs on a thread of the client, and never twice at once, so a check that hangs also fails all later checks.
+     *
+     * <p>The candidate joins the queue after a pass, and leaves the queue after a failure. After {@link #healthFailures} failures in a
+     * row, a leader loses its lease with the code UNHEALTHY. The next leader starts when the task returns, or after the lock delay.
+     */
+    public Builder healthCheck(Callable<Boolean> check) {
+      healthCheck = Objects.requireNonNull(check);
+      return this;
+    }
+
+    /** Sets the time between the end of one health check and the start of the next. The default is 2 s. */
+    public Builder healthInterval(Duration duration) {
+      healthIntervalMillis = toPositiveMillis("healthInterval", duration);
+      return this;
+    }
+
+    /** Sets how long a health check may run before it counts as failed, and its thread is interrupted. The default is 5 s. */
+    public Builder healthTimeout(Duration duration) {
+      healthTimeoutMillis = toPositiveMillis("healthTimeout", duration);
+      return this;
+    }
+
+    /** Sets the number of failed health checks in a row after which a leader resigns. The default is 3. */
+    public Builder healthFailures(int count) {
+      if (count < 1) {
+        throw ConchException.invalid("healthFailures must be at least 1, got " + count);
+      }
+      healthFailures = count;
+      return this;
+    }
+
     /** Creates immutable election options from the builder's settings. */
     public ElectionOptions build() {
       return new ElectionOptions(this);
+    }
+
+    private static long toPositiveMillis(String option, Duration duration) {
+      if (!duration.isPositive()) {
+        throw ConchException.invalid(option + " must be positive, got " + duration);
+      }
+      return Clock.toMillis(option, duration);
     }
   }
 }

@@ -2,6 +2,7 @@ package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.Code;
 import java.lang.System.Logger.Level;
+import java.util.concurrent.CompletableFuture;
 
 /** Implements {@link Conch#lead}. */
 final class LeadLoop {
@@ -9,19 +10,26 @@ final class LeadLoop {
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 15_000;
   private static final long LONG_TERM_MILLIS = 30_000;
+  // A task that ignores its loss is reported after the lock delay, which may be 0, and then at an interval.
+  private static final long MIN_STOP_MILLIS = 1_000;
+  private static final long ERROR_INTERVAL_MILLIS = 30_000;
 
   private LeadLoop() {}
 
-  static void run(Core core, ClaimSpec spec, Conch.Task<Leadership, ?> task) throws InterruptedException {
+  /** healthSettings is null without a health check. */
+  static void run(Core core, ClaimSpec spec, CandidateHealth.Settings healthSettings, Conch.Task<Leadership, ?> task)
+      throws InterruptedException {
+    CandidateHealth health = healthSettings == null ? null : new CandidateHealth(core, spec, healthSettings);
     RetryLog retryLog = new RetryLog(core);
     String message = "election " + spec.name() + ": campaigning again";
     long waitDeadline = Clock.now() + spec.waitMillis();
     for (long pauseMillis = MIN_PAUSE_MILLIS; ; pauseMillis = Math.min(2 * pauseMillis, MAX_PAUSE_MILLIS)) {
       long electedAt = Clock.NEVER;
       try {
-        Leadership leadership = new Leadership(Acquirer.acquire(core, spec.withWaitUntil(waitDeadline), Thread.currentThread()));
+        Claim claim = health == null ? Acquirer.acquire(core, spec.withWaitUntil(waitDeadline), Thread.currentThread())
+            : health.campaign(waitDeadline);
         electedAt = Clock.now();
-        LockScope.runAndRelease(leadership, Conch.asWork(leader -> TermReason.runAndNote(leader, task)));
+        LockScope.runAndRelease(new Leadership(claim), Conch.asWork(leader -> runTerm(leader, health, task)));
         return;
       } catch (InterruptedException e) {
         throw e;
@@ -45,6 +53,35 @@ final class LeadLoop {
         core.sleep(Clock.jitter(pauseMillis));
         waitDeadline = Clock.now() + spec.waitMillis();
       }
+    }
+  }
+
+  private static void runTerm(Leadership leader, CandidateHealth health, Conch.Task<Leadership, ?> task) throws Exception {
+    Claim claim = leader.claim;
+    CompletableFuture<Void> taskEnded = new CompletableFuture<>();
+    claim.ended.thenRun(() -> {
+      if (claim.lostAt != Clock.NEVER && !taskEnded.isDone()) {
+        claim.core.workers.run(() -> reportIgnoredLoss(claim, taskEnded));
+      }
+    });
+    try {
+      TermReason.runAndNote(leader, task);
+    } finally {
+      taskEnded.complete(null);
+      if (health != null) {
+        health.stopMonitor();
+      }
+    }
+  }
+
+  /** Logs errors until the task of a lost leadership has ended, because the call cannot campaign again before that. */
+  private static void reportIgnoredLoss(Claim claim, CompletableFuture<Void> taskEnded) {
+    long waitMillis = Math.max(claim.spec.totalDelayMillis(), MIN_STOP_MILLIS);
+    while (!Futures.joinDone(taskEnded, waitMillis)) {
+      long seconds = (Clock.now() - claim.lostAt) / 1000;
+      claim.core.workers.log(Level.ERROR, "election " + claim.spec.name() + ": the leader's function has not returned " + seconds
+          + " s after the loss, so this replica is not a standby; end the function when its thread is interrupted, or restart the process");
+      waitMillis = ERROR_INTERVAL_MILLIS;
     }
   }
 

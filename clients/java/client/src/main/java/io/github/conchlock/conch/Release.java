@@ -81,7 +81,7 @@ final class Release {
     if (claim.spec.isElection()) {
       return Request.newBuilder().setResign(ResignRequest.newBuilder()
           .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())
-          .setEnded(true).setReason(wasLost ? "" : claim.resignReason));
+          .setEnded(true).setReason(wasLost ? "" : claim.resignReason).setUnhealthy(claim.hasSteppedDown()));
     }
     return Request.newBuilder().setRelease(ReleaseRequest.newBuilder()
         .setSession(session.id).setSequence(sequence).setAcked(session.acked()).setName(name).setToken(claim.grant.token())

@@ -8,11 +8,13 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.ZoneOffset;
+import java.util.concurrent.CompletableFuture;
 
 /** A user's program with default settings, for chaos/rules. The file testdata/worker.go there describes its arguments. */
 final class RulesWorker {
   private final Conch conch;
   private final String kind;
+  private volatile boolean hasWorked;
 
   private interface Invocation {
     void run() throws Exception;
@@ -41,7 +43,7 @@ final class RulesWorker {
           }
           return;
         }
-        case "lead" -> report(() -> conch.lead("billing/outbox", "", worker::work));
+        case "lead" -> report(() -> conch.lead("billing/outbox", "", worker.electionOptions(), worker::work));
         case "once" -> report(() -> conch.once("billing/outbox", Schedule.cron("@yearly", ZoneOffset.UTC),
             JobOptions.builder().attempts(2).build(), (lease, run) -> worker.work(lease)));
         default -> worker.lock(Long.parseLong(args[2]));
@@ -50,6 +52,10 @@ final class RulesWorker {
         worker.lock(2);
       }
     }
+  }
+
+  private ElectionOptions electionOptions() {
+    return kind.equals("unhealthy") ? ElectionOptions.builder().healthCheck(() -> !hasWorked).build() : ElectionOptions.DEFAULTS;
   }
 
   private void lock(long waitSeconds) {
@@ -73,10 +79,12 @@ final class RulesWorker {
       return;
     }
     System.out.println("working");
+    hasWorked = true;
     switch (kind) {
       case "fail" -> throw new IOException("the work fails");
       case "exit" -> System.exit(3);
       case "hang" -> Thread.sleep(Long.MAX_VALUE);
+      case "unhealthy" -> new CompletableFuture<Void>().join(); // The wait ignores interrupts.
       default -> { }
     }
     while (kind.equals("gated") && !Files.exists(Path.of(System.getenv("GATE")))) {
