@@ -13,7 +13,7 @@ const say = (line) => writeSync(1, `${line}\n`);
 const blockLoop = (seconds = Infinity) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000 * seconds);
 /** @type {import("../../../clients/node/conch.mjs").ClientOptions["logger"]} */
 const logger = { info: (message) => say(`INFO ${message}`), warn: (message) => say(`WARNING ${message}`) };
-const client = new Client(undefined, { logger });
+const client = new Client({ logger });
 const stop = new AbortController();
 
 /** @param {import("../../../clients/node/conch.mjs").Claim} lock */
