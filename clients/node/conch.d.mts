@@ -418,10 +418,11 @@ declare class Client {
     #private;
     /**
      * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
-     * @param {string | readonly string[]} [endpoints] A URL from conch access, or host:port as a list or with commas between them.
+     * @param {string | readonly string[] | ClientOptions} [endpoints] A URL from conch access, or host:port as a list or with commas
+     *   between them. The options may stand here instead.
      * @param {ClientOptions} [options]
      */
-    constructor(endpoints?: string | readonly string[], options?: ClientOptions);
+    constructor(endpoints?: string | readonly string[] | ClientOptions, options?: ClientOptions);
     /**
      * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
      * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.

@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { invalid } from "./errors.mjs";
 
 /** Returns a word for the type of a value, also if the value is from another realm, as under Jest. @param {unknown} value */
-function typeName(value) {
+export function typeName(value) {
   if (value === null) return "null";
   if (typeof value !== "object") return typeof value;
   if ("then" in value) return "Promise";

@@ -1,6 +1,6 @@
 // The public client.
 
-import { checkString, isMapCallback, readOptions } from "./arguments.mjs";
+import { checkString, isMapCallback, readOptions, typeName } from "./arguments.mjs";
 import { Core } from "./core.mjs";
 import { processLabels } from "./labels.mjs";
 import { runLead } from "./lead.mjs";
@@ -25,11 +25,14 @@ export class Client {
 
   /**
    * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
-   * @param {string | readonly string[]} [endpoints] A URL from conch access, or host:port as a list or with commas between them.
+   * @param {string | readonly string[] | ClientOptions} [endpoints] A URL from conch access, or host:port as a list or with commas
+   *   between them. The options may stand here instead.
    * @param {ClientOptions} [options]
    */
-  constructor(endpoints, options = {}) {
-    this.#core = new Core(endpoints, options);
+  constructor(endpoints, options) {
+    const hasOnlyOptions = options === undefined && typeName(endpoints) === "object";
+    const first = /** @type {any} */ (endpoints);
+    this.#core = hasOnlyOptions ? new Core(undefined, first) : new Core(first, options);
   }
 
   /**

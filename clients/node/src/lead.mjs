@@ -27,7 +27,7 @@ function isPermanent(error) {
 /**
  * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
  * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
- * @returns {Promise<{ value: unknown } | { error: unknown, wasLost?: boolean }>}
+ * @returns {Promise<{ value: unknown } | { error: unknown, wasLost?: boolean, hasThrown?: boolean }>}
  */
 async function runTerm(hold, work, stop) {
   const { signal, unlink } = linkSignals(hold.signal, stop);
@@ -36,7 +36,7 @@ async function runTerm(hold, work, stop) {
       const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
       if (outcome.status === "rejected") hold.delayConfirmation(outcome.reason);
       if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is only a consequence
-      return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason };
+      return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason, hasThrown: true };
     });
   } catch (error) {
     return { error, wasLost: error instanceof Lost };
@@ -72,13 +72,13 @@ export async function runLead(core, name, rest) {
         waitingSince = Infinity;
       } catch (error) {
         if (isPermanent(error) || waitLeftMs() === 0) throw error;
-        outcome = { error, wasLost: false };
+        outcome = { error, wasLost: false, hasThrown: false };
       }
       signal.throwIfAborted();
       if ("value" in outcome) return outcome.value;
-      const { error, wasLost } = outcome;
+      const { error, wasLost, hasThrown } = outcome;
       if (wasLost) core.log("info", `election ${JSON.stringify(name)}: ${messageOf(error)}; campaigning again`);
-      else retryLog.warn("election", name, error, "campaigning again");
+      else retryLog.warn("election", name, error, "campaigning again", { hasThrown });
       await pause(Math.min(jitter(pauseMs), waitLeftMs() || Infinity), signal);
       waitingSince = Math.min(waitingSince, now());
     }

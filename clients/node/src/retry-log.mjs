@@ -2,6 +2,7 @@
 
 import { now } from "./clock.mjs";
 import { messageOf } from "./errors.mjs";
+import { stackLinesOf } from "./stack.mjs";
 
 const warningIntervalMs = 30_000; // after which the same cause is reported again
 
@@ -16,12 +17,15 @@ export class RetryLog {
     this.#report = report;
   }
 
-  /** @param {string} kind @param {string} name @param {unknown} error @param {string} consequence */
-  warn(kind, name, error, consequence) {
+  /**
+   * @param {string} kind @param {string} name @param {unknown} error @param {string} consequence
+   * @param {{ hasThrown?: boolean }} [origin] A function of the user has thrown the error, so the report has its stack.
+   */
+  warn(kind, name, error, consequence, { hasThrown } = {}) {
     const cause = messageOf(error);
     if (cause === this.#cause && now() - this.#reportedAt < warningIntervalMs) return;
     this.#cause = cause;
     this.#reportedAt = now();
-    this.#report(`${kind} ${JSON.stringify(name)}: ${cause}; ${consequence}`);
+    this.#report(`${kind} ${JSON.stringify(name)}: ${cause}; ${consequence}${hasThrown ? stackLinesOf(error) : ""}`);
   }
 }

@@ -70,7 +70,8 @@ test("a client takes its endpoints as a string or a list", async (t) => {
   assert.equal(await new Client(`${broken.endpoint}, ${node.endpoint}`).get("key"), "value");
   assert.throws(() => new Client([]), /list of endpoints is empty/);
   assert.throws(() => new Client([7654]), /list of strings/);
-  assert.throws(() => new Client({ endpoints: node.endpoint }), /followed by the options/);
+  assert.throws(() => new Client({ endpoints: node.endpoint }), /no option endpoints/);
+  assert.throws(() => new Client({}, {}), /followed by the options/);
   assert.throws(() => new Client(node.endpoint, { insecure: "false" }), /insecure must be of the type boolean/);
 });
 

@@ -34,10 +34,10 @@ export async function shown(name) {
   return (await response.json()).lock ?? {};
 }
 
-/** Expects warnings until the end of a test, and returns a function that lists their messages. */
+/** Expects warnings until the end of a test, and returns a function that lists their messages, without stacks. */
 export function captureWarnings(t) {
   const { mock } = t.mock.method(process, "emitWarning", () => {});
-  return () => mock.calls.map((call) => call.arguments[0]);
+  return () => mock.calls.map((call) => call.arguments[0].split("\n")[0]);
 }
 
 // A warning that no test expects is a failure, such as that of too many listeners.
