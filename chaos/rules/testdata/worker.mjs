@@ -15,6 +15,8 @@ const blockLoop = (seconds = Infinity) => Atomics.wait(new Int32Array(new Shared
 const logger = { info: (message) => say(`INFO ${message}`), warn: (message) => say(`WARNING ${message}`) };
 const client = new Client({ logger });
 const stop = new AbortController();
+let hasWorked = false;
+const leadOptions = kind === "unhealthy" ? { healthCheck: () => !hasWorked } : {};
 
 /** @param {import("../../../clients/node/conch.mjs").Claim} lock */
 async function work(lock) {
@@ -29,9 +31,10 @@ async function work(lock) {
     return;
   }
   say("working");
+  hasWorked = true;
   if (kind === "fail") throw new Error("the work fails");
   if (kind === "exit") process.exit(3);
-  if (kind === "hang") blockLoop();
+  if (kind === "hang" || kind === "unhealthy") blockLoop();
   if (kind === "gated") {
     while (!existsSync(String(process.env.GATE))) await sleep(100, undefined, { signal });
   }
@@ -71,6 +74,6 @@ if (call === "background") {
 } else if (call === "once") {
   await report(client.once("billing/outbox", { cron: "@yearly", timeZone: "UTC", attempts: 2 }, work));
 } else {
-  await (call === "lead" ? report(client.lead("billing/outbox", work)) : runLocked(Number(wait)));
+  await (call === "lead" ? report(client.lead("billing/outbox", leadOptions, work)) : runLocked(Number(wait)));
 }
 createInterface({ input: process.stdin }).on("line", () => runLocked(2));
