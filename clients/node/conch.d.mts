@@ -112,9 +112,36 @@ export type CandidateOptions = {
     agingMs?: number;
 };
 /**
- * The options of elect and lead.
+ * The options of elect.
  */
 export type ElectOptions = Options & CandidateOptions;
+/**
+ * The health check of lead. A candidate joins the queue after a pass, and leaves it after a failure.
+ */
+export type HealthOptions = {
+    /**
+     * Fails if it throws, returns false, or does not return in time, also because
+     * the event loop is blocked. The signal aborts at the timeout. Two checks never run at once.
+     */
+    healthCheck?: (signal: AbortSignal) => unknown;
+    /**
+     * The time from the end of one check to the start of the next; 2,000 by default.
+     */
+    healthIntervalMs?: number;
+    /**
+     * How long a check may take; 5,000 by default.
+     */
+    healthTimeoutMs?: number;
+    /**
+     * After how many failures in a row a leader loses its leadership, with the code UNHEALTHY; 3 by
+     * default. The next leader starts when the function returns, or after the lock delay.
+     */
+    healthFailures?: number;
+};
+/**
+ * The options of lead.
+ */
+export type LeadOptions = ElectOptions & HealthOptions;
 /**
  * How the previous holder of a lock, or the previous leader of an election, ended.
  */
@@ -182,7 +209,7 @@ export type Take<O extends Options> = {
  */
 export type Lead = {
     <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
-    <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+    <T>(name: string, options: LeadOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
 };
 /**
  * When the periods of a job start, and whether a failed job is retried.
@@ -327,11 +354,13 @@ export type ClientOptions = {
      */
     cell?: string;
     /**
-     * Logs elections, losses, failovers and retries.
+     * Logs elections,
+     * losses, failovers and retries.
      */
     logger?: {
         info(message: string): void;
         warn(message: string): void;
+        error?(message: string): void;
     };
 };
 /** The cluster has rejected a request, or no node responds. */
@@ -446,6 +475,8 @@ declare class Client {
      * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
      * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
      * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+     *
+     * With the option healthCheck, only a healthy process campaigns, and a leader whose work or event loop hangs is replaced.
      * @type {Lead}
      */
     lead: Lead;
@@ -529,6 +560,8 @@ declare const elect: Take<ElectOptions>;
  * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
  * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+ *
+ * With the option healthCheck, only a healthy process campaigns, and a leader whose work or event loop hangs is replaced.
  *
  * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}

@@ -31,6 +31,10 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
   let takeTimeoutMs = Math.min(firstTakeTimeoutMs, atMostMs / 10);
   for (let hasWaited = false; ; hasWaited = true) {
     throwIfEnded();
+    if (options.health) {
+      await options.health.waitUntilHealthy(signal, waitMs === 0 ? -Infinity : waitDeadline);
+      waitMs &&= Math.max(0, waitDeadline - now());
+    }
     const hold = new Hold(core, options, waitMs, { hasWaited, takeTimeoutMs });
     const unsubscribe = withdrawOnEnd(hold, options.under, signal);
     await core.thread.yieldIfDue(); // before the grant, because the next turn of the event loop may block for long
@@ -65,7 +69,8 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
       throw error;
     }
-    core.log("info", `${error.message}; requesting ${JSON.stringify(hold.name)} again when the cluster is back`);
+    const when = { UNHEALTHY: " after a successful check", CLAIM_EXPIRED: "" }[String(failure.code)] ?? " when the cluster is back";
+    core.log("info", `${error.message}; requesting ${JSON.stringify(hold.name)} again${when}`);
   }
 }
 

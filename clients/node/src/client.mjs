@@ -60,6 +60,8 @@ export class Client {
    * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
    * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
    * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+   *
+   * With the option healthCheck, only a healthy process campaigns, and a leader whose work or event loop hangs is replaced.
    * @type {Lead}
    */
   lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);

@@ -58,16 +58,22 @@ export class Core {
     else warn(message, code);
   }
 
+  /** Is warn, but prefers the logger's method error. @param {string} message @param {string} code */
+  error(message, code) {
+    if (typeof this.#config.logger?.error === "function") this.log("error", message);
+    else this.warn(message, code);
+  }
+
   /** Reports whether messages of the level info go anywhere. */
   get logsInformation() {
     return Boolean(this.#config.logger) || debug.enabled;
   }
 
-  /** @param {"info" | "warn"} level @param {string} message */
+  /** @param {"info" | "warn" | "error"} level @param {string} message */
   log(level, message) {
     debug("%s", message);
     try {
-      this.#config.logger?.[level](`conch: ${message}`);
+      this.#config.logger?.[level]?.(`conch: ${message}`);
     } catch {
       // A faulty logger must not keep a holder from learning of its loss.
     }

@@ -68,7 +68,6 @@ export class Hold {
 
   #id;
   #slot; // among the thread's grant slots
-  #lockDelayMs;
   #context = new AsyncResource("conch"); // of the call that takes the lock, for AsyncLocalStorage
   #deadline = Infinity; // until when the session is safe without another keep-alive
   #maxHoldDeadline = Infinity; // when atMostMs ends the hold
@@ -103,7 +102,7 @@ export class Hold {
    * @param {{ hasWaited: boolean, takeTimeoutMs: number }} attempt Whether an earlier request of the same call has had a session, and
    *   after how long the engine gives an untaken grant back.
    */
-  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal }, waitMs, attempt) {
+  constructor(core, { kind, name, ttlMs, sessionTtlMs, fields, opensWithClaim, under, signal, isLead, health }, waitMs, attempt) {
     this.core = core;
     this.kind = kind;
     this.name = name;
@@ -112,10 +111,13 @@ export class Hold {
     this.#under = under;
     this.#unsubscribe = signal && onAbort(signal, () => this.#noteCancellation(signal.reason));
     this.#slot = core.thread.grantSlots.allocate();
-    this.#lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
+    /** @type {number} */
+    this.lockDelayMs = fields.lockDelayMs ?? sessionTtlMs - ttlMs;
     const operation = kind === "locks" ? "acquire" : "campaign";
     const request = { operation, name, claim: fields, ttlMs, sessionTtlMs, waitMs, opensWithClaim };
     const command = { op: "hold", slot: this.#slot, ...request, ...attempt };
+    if (isLead) Object.assign(command, { isLead, lockDelayMs: this.lockDelayMs, healthLimits: health?.limits });
+    if (health) health.onResult = () => this.post("health", { limits: health.limits });
     this.#id = core.start(command, (event) => this.#onEvent(event), this.#context);
     core.holds.add(this);
   }
@@ -216,7 +218,7 @@ export class Hold {
     if (this.#ending) return;
     const transferred = this.transferring && ["CLAIM_CANCELLED", "NOT_HOLDER"].includes(code);
     this.#ending = transferred ? { code: "CLAIM_TRANSFERRED", message: "the leadership was transferred" } : { code, message: why };
-    if (!this.released) this.core.thread.post({ op: "stop", id: this.#id });
+    if (!this.released) this.post("stop");
     const cancelsWork = this.wasUsed && !this.released && !this.isWorkOver && !transferred;
     this.isLost = cancelsWork && code !== "CLOSED";
     if (cancelsWork) this.#noteCancellation(this.reason);
@@ -286,7 +288,7 @@ export class Hold {
     for (const hold of holds) hold.isOver(); // a loss may show only now
     const cancelledAt = Math.max(cancellationTimeOf(error), this.#innerCancelledAt, ...holds.map((hold) => hold.#cancelledAt));
     if (cancelledAt === -Infinity) return;
-    this.#confirmAt = Math.max(this.#confirmAt, cancelledAt + this.#lockDelayMs);
+    this.#confirmAt = Math.max(this.#confirmAt, cancelledAt + this.lockDelayMs);
     markCancellation(error, cancelledAt);
     if (hasKilledChild(error)) this.core.thread.noteKilledChild();
     this.#reportCancellationToOuter(cancelledAt);
@@ -313,10 +315,15 @@ export class Hold {
     if (!this.#isSettled) {
       this.#isRetained = true;
       this.core.thread.retain();
-      if (delayMs) this.core.thread.noteDelayedRelease(delayMs, this.#lockDelayMs);
-      this.core.thread.post({ op: "close", id: this.#id, ...how });
+      if (delayMs) this.core.thread.noteDelayedRelease(delayMs, this.lockDelayMs);
+      this.post("close", how);
     }
     return this.#closed.promise;
+  }
+
+  /** Tells the engine something about this hold. @param {string} op @param {object} [fields] */
+  post(op, fields) {
+    this.core.thread.post({ op, id: this.#id, ...fields });
   }
 
   /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */

@@ -56,6 +56,8 @@ export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
  * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
  *
+ * With the option healthCheck, only a healthy process campaigns, and a leader whose work or event loop hangs is replaced.
+ *
  * The environment selects the cluster: CONCH_URL, or CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */

@@ -5,9 +5,11 @@ import { splitArguments } from "./arguments.mjs";
 import { runWhileHeld } from "./claim.mjs";
 import { jitter, now } from "./clock.mjs";
 import { ConchError, Lost, NotGranted, hasCode, messageOf } from "./errors.mjs";
-import { ClaimOptions } from "./options.mjs";
+import { HealthCheck } from "./health-check.mjs";
+import { describeIgnoredLoss, ignoredLossIntervalMs } from "./ignored-loss.mjs";
+import { ClaimOptions, readLeadOptions } from "./options.mjs";
 import { reportingOutcome } from "./term-reason.mjs";
-import { linkSignals, pause } from "./timing.mjs";
+import { linkSignals, onAbort, pause } from "./timing.mjs";
 
 /** @import { Claim } from "./claim.mjs" */
 /** @import { Core } from "./core.mjs" */
@@ -24,6 +26,30 @@ function isPermanent(error) {
   return hasCode(error, "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND");
 }
 
+/** Logs an error after the lock delay, and then repeatedly, until a signal aborts. @param {Hold} hold @param {AbortSignal} returned */
+async function reportIgnoredLoss(hold, returned) {
+  const report = { name: hold.name, loss: hold.ending?.message ?? "" };
+  for (let dueInMs = hold.lockDelayMs; ; dueInMs = ignoredLossIntervalMs) {
+    await pause(dueInMs, returned).catch(() => {});
+    if (returned.aborted) return;
+    hold.post("lossReported", report);
+    hold.core.error(describeIgnoredLoss(report.name, report.loss), "LOSS_IGNORED");
+  }
+}
+
+/** Calls a leader's work, and reports if it goes on after a loss. @template T @param {Hold} hold @param {() => Promise<T>} work */
+async function watchingForIgnoredLoss(hold, work) {
+  const returned = new AbortController();
+  const unsubscribe = onAbort(hold.signal, () => hold.isLost && reportIgnoredLoss(hold, returned.signal));
+  try {
+    return await work();
+  } finally {
+    unsubscribe();
+    returned.abort(null);
+    hold.post("returned");
+  }
+}
+
 /**
  * Runs work as the leader, and resigns. It returns the result of work if this process led until the end, and otherwise the error.
  * @param {Hold} hold @param {(leader: Claim, signal: AbortSignal) => unknown} work @param {AbortSignal} stop
@@ -33,7 +59,8 @@ async function runTerm(hold, work, stop) {
   const { signal, unlink } = linkSignals(hold.signal, stop);
   try {
     return await runWhileHeld(hold, async (leader) => {
-      const [outcome] = await Promise.allSettled([reportingOutcome(hold, () => work(leader, signal), stop)]);
+      const run = () => reportingOutcome(hold, () => work(leader, signal), stop);
+      const [outcome] = await Promise.allSettled([watchingForIgnoredLoss(hold, run)]);
       if (outcome.status === "rejected") hold.delayConfirmation(outcome.reason);
       if (hold.isOver()) return { error: hold.reason, wasLost: true }; // an error of work is only a consequence
       return outcome.status === "fulfilled" ? { value: outcome.value } : { error: outcome.reason, hasThrown: true };
@@ -52,10 +79,14 @@ async function runTerm(hold, work, stop) {
  */
 export async function runLead(core, name, rest) {
   const { options, work } = splitArguments(name, rest);
-  const checked = new ClaimOptions("elections", name, options);
+  const { election, health } = readLeadOptions(name, options);
+  const checked = new ClaimOptions("elections", name, election);
+  checked.isLead = true;
+  checked.health = health.healthCheck && new HealthCheck(core, name, health);
   if (!work) throw new TypeError(`${name}: lead needs the function that the leader runs as its last argument`);
   const retryLog = core.newRetryLog("CAMPAIGNING_AGAIN");
-  return core.call(checked.signal, async (signal) => {
+  const campaign = async (/** @type {AbortSignal} */ signal) => {
+    checked.health?.start();
     const { waitMs } = checked;
     let waitingSince = now(); // the timeout counts across the campaigns that fail
     const waitLeftMs = () => waitMs && Math.max(0, waitingSince + waitMs - now());
@@ -82,5 +113,6 @@ export async function runLead(core, name, rest) {
       await pause(Math.min(jitter(pauseMs), waitLeftMs() || Infinity), signal);
       waitingSince = Math.min(waitingSince, now());
     }
-  });
+  };
+  return core.call(checked.signal, (signal) => campaign(signal).finally(() => checked.health?.stop()));
 }

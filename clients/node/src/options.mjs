@@ -5,6 +5,7 @@ import { Claim } from "./claim.mjs";
 import { ConchError, invalid } from "./errors.mjs";
 import { checkLabels } from "./labels.mjs";
 
+/** @import { HealthCheck } from "./health-check.mjs" */
 /** @import { Hold } from "./hold.mjs" */
 /** @import { ElectOptions, LockOptions } from "./types.mjs" */
 
@@ -35,8 +36,27 @@ const optionTypes = {
   agingMs: "any",
 };
 
+const leadOptionTypes = {
+  ...optionTypes,
+  healthCheck: "function",
+  healthIntervalMs: "number",
+  healthTimeoutMs: "number",
+  healthFailures: "number",
+};
+
+/** Checks the types of the options of lead, and separates those of the health check. @param {string} name @param {unknown} given */
+export function readLeadOptions(name, given) {
+  const { healthCheck, healthIntervalMs, healthTimeoutMs, healthFailures, ...election } = readOptions(name, given, leadOptionTypes);
+  return { election, health: { healthCheck, healthIntervalMs, healthTimeoutMs, healthFailures } };
+}
+
 /** The checked options of one call of lock or elect. */
 export class ClaimOptions {
+  /** The caller is lead, whose function must return after a loss. */
+  isLead = false;
+  /** @type {HealthCheck | undefined} */
+  health;
+
   /** @param {"locks" | "elections"} kind @param {string} name @param {unknown} given */
   constructor(kind, name, given) {
     if (!name) throw new ConchError("INVALID_ARGUMENT", "name: it is empty: 1 to 512 bytes are allowed");

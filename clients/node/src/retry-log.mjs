@@ -4,7 +4,7 @@ import { now } from "./clock.mjs";
 import { messageOf } from "./errors.mjs";
 import { stackLinesOf } from "./stack.mjs";
 
-const warningIntervalMs = 30_000; // after which the same cause is reported again
+export const warningIntervalMs = 30_000; // after which the same cause is reported again
 
 /** Reports a new cause at once, and a lasting cause at a low rate. */
 export class RetryLog {

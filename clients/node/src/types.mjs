@@ -42,8 +42,22 @@
  * @property {number} [agingMs] How much waiting counts as one priority point; 60,000 by default, and the same for all candidates.
  */
 /**
- * The options of elect and lead.
+ * The options of elect.
  * @typedef {Options & CandidateOptions} ElectOptions
+ */
+/**
+ * The health check of lead. A candidate joins the queue after a pass, and leaves it after a failure.
+ * @typedef {object} HealthOptions
+ * @property {(signal: AbortSignal) => unknown} [healthCheck] Fails if it throws, returns false, or does not return in time, also because
+ *   the event loop is blocked. The signal aborts at the timeout. Two checks never run at once.
+ * @property {number} [healthIntervalMs] The time from the end of one check to the start of the next; 2,000 by default.
+ * @property {number} [healthTimeoutMs] How long a check may take; 5,000 by default.
+ * @property {number} [healthFailures] After how many failures in a row a leader loses its leadership, with the code UNHEALTHY; 3 by
+ *   default. The next leader starts when the function returns, or after the lock delay.
+ */
+/**
+ * The options of lead.
+ * @typedef {ElectOptions & HealthOptions} LeadOptions
  */
 /**
  * How the previous holder of a lock, or the previous leader of an election, ended.
@@ -77,7 +91,7 @@
  * The type of lead, which runs a function whenever this process is the leader.
  * @typedef {{
  *   <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
- *   <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
+ *   <T>(name: string, options: LeadOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
  * }} Lead
  */
 /**
@@ -139,7 +153,8 @@
  * @property {TLS} [tls] Enables TLS. Its ca replaces the URL's key. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs elections, losses, failovers and retries.
+ * @property {{ info(message: string): void, warn(message: string): void, error?(message: string): void }} [logger] Logs elections,
+ *   losses, failovers and retries.
  */
 
 export {};

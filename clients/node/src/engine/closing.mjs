@@ -36,6 +36,7 @@ export class Closing extends Task {
    * @param {boolean} [how.isOutage] The request has failed because no node responds, so the caller does not wait again.
    * @param {boolean} [how.needsRelease] Closing the session is not enough, because it would not count as a release.
    * @param {string} [how.reason] Of a resignation.
+   * @param {boolean} [how.isUnhealthy] The leader resigns because it has failed its health check.
    * @param {boolean} [how.isLost] The requests confirm that the work has stopped.
    * @param {boolean} [how.isSessionOver] The holder has lost its session, or has given the session up.
    * @param {boolean} [how.isTransferred]
@@ -53,7 +54,8 @@ export class Closing extends Task {
     if (!this.#isCancelled) this.#steps.push(["cancelClaim", { sequence: ++session.sequence, claimSequence }]);
     if (how.needsRelease) {
       const body = { sequence: ++session.sequence, name: session.names[0], token: session.token, ended: true };
-      this.#steps.push(session.operation === "acquire" ? ["release", body] : ["resign", { ...body, reason: how.reason }]);
+      const resignation = { ...body, reason: how.reason, unhealthy: how.isUnhealthy };
+      this.#steps.push(session.operation === "acquire" ? ["release", body] : ["resign", resignation]);
     }
     this.#steps.push(["closeSession", { reason: how.isSessionOver ? lostReason : "" }]);
   }
@@ -141,6 +143,7 @@ export class Closing extends Task {
   }
 
   #end() {
+    this.#session.engine.renewals.remove(this.#session); // an unhealthy leader is renewed until it has resigned
     this.finish("closed", this.#isCancelled ? undefined : this.#outcome());
   }
 }

@@ -4,8 +4,10 @@ import { writeSync } from "node:fs";
 import { setInterval } from "node:timers";
 import { now, suspensionErrorMs } from "../clock.mjs";
 import { GrantSlots } from "../grant-slots.mjs";
+import { ignoredLossIntervalMs } from "../ignored-loss.mjs";
 import { Closing } from "./closing.mjs";
 import { Engine } from "./engine.mjs";
+import { IgnoredLosses } from "./ignored-losses.mjs";
 import { Session, holdIsOver } from "./session.mjs";
 import { Subscription } from "./subscription.mjs";
 import { Supervisor } from "./supervisor.mjs";
@@ -37,6 +39,8 @@ export class Host {
   /** The process exits and leaves no work behind, so no release waits for its lock delay. */
   skipsDelays = false;
   supervisor = new Supervisor();
+  /** Only a worker has it. @type {IgnoredLosses | undefined} */
+  ignoredLosses;
 
   #post;
   /** @type {Map<string, Engine>} */
@@ -60,8 +64,9 @@ export class Host {
     this.pauseCause = pauseCause;
   }
 
-  /** Starts the watchdog, which is of use only in a worker. */
+  /** Starts the warnings about a blocked event loop, which are of use only in a worker. */
   watchEventLoop() {
+    this.ignoredLosses = new IgnoredLosses(writeWarning);
     const findHeld = () => this.#sessions().find((session) => session.isInUse)?.name;
     setInterval(() => this.#watchdog.tick(findHeld()), watchdogIntervalMs).unref();
   }
@@ -133,6 +138,8 @@ export class Host {
     }
     if (op === "reconfigure") return this.#reconfigure(command);
     if (op === "pong") return this.#watchdog.onPong();
+    if (op === "lossReported") return this.ignoredLosses?.expectReport(id, command.name, command.loss, ignoredLossIntervalMs);
+    if (op === "returned" || op === "close") this.ignoredLosses?.forget(id);
     if (op === "exit") return this.#exit(command);
     if (op === "disconnect") return this.#disconnect(command);
     const task = this.tasks.get(command.hold ?? id); // it may have ended while the command was on its way
@@ -142,7 +149,8 @@ export class Host {
       task.engine.run(() => {
         if (op === "write") task.write(id, command.operation, command.body);
         else if (op === "stop") task.stop();
-        else task.close(command);
+        else if (op === "health") task.setHealth(command.limits);
+        else if (op === "close") task.close(command);
       });
     } else if (op === "write") {
       this.emit({ id, type: "failed", failure: holdIsOver, last: true });

@@ -20,7 +20,8 @@ const outageWarningIntervalMs = 30_000;
 /**
  * A grant is handed to the caller only with half of the TTL in hand. No deadline applies before that, so a waiter keeps its session
  * and its place through an outage. A grant that the caller does not take in time is given back, so that a program that hangs does not
- * keep the lock. The session gets no keep-alive after it has ended for its caller.
+ * keep the lock. The session gets no keep-alive after it has ended for its caller, except that an unhealthy leader needs its session to
+ * resign.
  */
 export class Session extends Task {
   /** The cluster's ID of the session; 0 until it is known. */
@@ -61,6 +62,9 @@ export class Session extends Task {
   #neededMs; // how much of the session must remain for the grant to be handed over
   #isHeld = false; // the grant was sent to the caller
   #giveBackAt = Infinity; // unless the caller has taken the grant by then
+  /** @type {{ candidateUntil: number, leaderUntil: number, cause: string } | undefined} */
+  #health; // until when the caller counts as healthy; undefined without a health check
+  #resignAt = Infinity; // when an unhealthy leader resigns, even if its work goes on
   #outageWarningAt = -Infinity; // before which a candidate does not warn again
   #unreachableAt = -Infinity; // when an outage was last seen after the end of the hold
   #endedAt = Infinity;
@@ -87,11 +91,16 @@ export class Session extends Task {
     this.#opensWithClaim = command.opensWithClaim && this.beganAt >= engine.separateClaimsUntil;
     const nonce = Buffer.from(randomUUID().replaceAll("-", ""), "hex"); // cheaper than randomBytes, because it caches entropy
     this.opening = { nonce, ttlMs: Math.round(command.sessionTtlMs), labels: engine.host.labels };
+    if (command.healthLimits) this.setHealth(command.healthLimits);
     engine.host.supervisor.connect(); // it must have seen this process alive before a session exists
   }
 
   get #hasEnded() {
     return this.#endedAt !== Infinity;
+  }
+
+  get #isSteppingDown() {
+    return this.#resignAt !== Infinity;
   }
 
   /** Reports whether the caller's code has got the grant. */
@@ -124,6 +133,13 @@ export class Session extends Task {
   unlist() {
     if (this.#listedID) this.engine.host.supervisor.remove(this.#listedID);
     this.#listedID = 0;
+  }
+
+  /** @param {{ candidateMs: number, leaderMs: number, cause: string }} limits See HealthCheck.limits. */
+  setHealth({ candidateMs, leaderMs, cause }) {
+    const time = now();
+    this.#health = { candidateUntil: time + candidateMs, leaderUntil: time + leaderMs, cause };
+    this.engine.dispatcher.expireAt(time + (this.isTaken ? leaderMs : candidateMs));
   }
 
   /** @returns {Request | undefined} */
@@ -178,7 +194,7 @@ export class Session extends Task {
     this.engine.renewals.remove(this);
     super.moveTo(engine);
     this.#stalledMs = engine.stalledMs;
-    if (this.sessionID && !this.#hasEnded) engine.renewals.add(this);
+    if (this.sessionID && (!this.#hasEnded || this.#isSteppingDown)) engine.renewals.add(this);
   }
 
   /** A session outlives the renewal of its credential, until its deadline. @param {Failure} failure */
@@ -188,9 +204,24 @@ export class Session extends Task {
 
   /** @param {number} time */
   expire(time) {
-    if (this.#isHeld) return this.#expireHold(time);
+    if (this.#isHeld) return Math.min(this.#expireHold(time), this.#expireHealth(time));
     if (this.#hasEnded) return Infinity;
-    return Math.min(this.#warnOfOutage(time), this.#expireWait(time));
+    return Math.min(this.#warnOfOutage(time), this.#expireWait(time), this.#expireHealth(time));
+  }
+
+  /** Withdraws an unhealthy candidate, or lets an unhealthy leader step down, and returns when to look again. @param {number} time */
+  #expireHealth(time) {
+    if (this.#health && !this.#hasEnded) {
+      const { candidateUntil, leaderUntil, cause } = this.#health;
+      if (time < candidateUntil) return candidateUntil;
+      const isLeader = !this.#tryGiveBack();
+      if (isLeader && time < leaderUntil) return leaderUntil;
+      if (isLeader) this.#resignAt = time + this.#command.lockDelayMs;
+      this.fail({ code: "UNHEALTHY", message: `the health check failed${isLeader ? `: ${cause}` : ""}` }, !isLeader);
+    }
+    if (time < this.#resignAt) return this.#resignAt;
+    this.close({});
+    return Infinity;
   }
 
   /** Lets a candidate warn of an outage that outlasts its TTL, and returns when to look again. @param {number} time */
@@ -235,7 +266,9 @@ export class Session extends Task {
     if (this.#hasEnded) return;
     this.emit("failed", { failure, mayRequeue, wasGranted: Boolean(this.#grant) });
     this.stop();
+    const { isLead, lockDelayMs } = this.#command;
     if (this.#tryGiveBack()) this.close({ isOutage: retryableCodes.includes(failure.code) });
+    else if (isLead) this.engine.host.ignoredLosses?.expectReport(this.id, this.name, failure.message, lockDelayMs);
   }
 
   /** Makes sure that no work begins under the claim, and reports false if work has begun. */
@@ -247,7 +280,7 @@ export class Session extends Task {
   stop() {
     if (this.#hasEnded) return;
     this.#endedAt = now();
-    this.engine.renewals.remove(this);
+    if (!this.#isSteppingDown) this.engine.renewals.remove(this);
     if (this.#writes.length) this.engine.dispatcher.expireAt(this.#endedAt);
     const unsent = this.#writes.splice(this.#writes[0]?.isSent ? 1 : 0);
     for (const { id } of unsent) this.#settle(id, { failure: holdIsOver });
@@ -256,8 +289,14 @@ export class Session extends Task {
   /** Releases or withdraws the claim. @param {Message} how See Closing. */
   close(how) {
     this.stop();
-    this.#close ??= how;
+    this.#close ??= this.#isSteppingDown ? this.#unhealthyResignation(how) : how;
     this.#closeWhenIdle();
+  }
+
+  /** A caller whose work may go on asks for a delay, which ends with the lock delay at the latest. @param {Message} how */
+  #unhealthyResignation({ delayMs = 0, hasTemporaryKeys }) {
+    const leftMs = Math.max(0, Math.min(delayMs, this.#resignAt - now()));
+    return { wasUsed: true, needsRelease: true, isUnhealthy: true, isLost: true, hasTemporaryKeys, delayMs: leftMs };
   }
 
   /** Sends a write exactly once, after the earlier ones. @param {number} id @param {string} operation @param {Message} body */
@@ -441,7 +480,7 @@ export class Session extends Task {
     // The cluster keeps the place of a lost lock for this long at most. Until then, the caller can confirm its stop.
     if (this.engine.router.outageBeganAt !== Infinity) this.#unreachableAt = time; // the cluster's clock may stand still
     const forgetAt = Math.max(this.#endedAt, this.#unreachableAt) + this.opening.ttlMs + (this.claim.lockDelayMs ?? 0) + silenceTimeoutMs;
-    if (time >= forgetAt) {
+    if (time >= forgetAt && !this.#isSteppingDown) {
       this.unlist();
       this.finish("closed");
     }
