@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import ssl
 import subprocess
 import sys
@@ -87,3 +88,9 @@ def python(script):
     done = subprocess.run([sys.executable, "-B", "-c", script], cwd=PACKAGE.parent, env=env, capture_output=True, text=True, timeout=240)
     assert done.returncode == 0, done.stderr
     return done.stdout
+
+
+def example(page, text):
+    """Return the first code block of a page in clients/python that contains a text."""
+    blocks = re.findall(r"^```.+\n((?s:.*?))^```$", (Path(__file__).parents[1] / page).read_text(encoding="utf-8"), re.MULTILINE)
+    return next(block for block in blocks if text in block)
