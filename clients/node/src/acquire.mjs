@@ -11,6 +11,8 @@ import { describeRejection, detailsOf, toError } from "./wire.mjs";
 
 const firstTakeTimeoutMs = 15_000; // after which the engine gives back a grant that the caller has not taken
 const minRequeuedHoldMs = 1_000; // a shorter maximum hold time may be over before any grant arrives, so a retry might never succeed
+/** After this many grants that came too late for their work, a call that may not wait any longer fails. */
+export const maxMissedGrants = 10;
 
 /**
  * Waits for a grant, and returns the result of begin. After an error, the request is withdrawn. A waiter outlasts an outage and a
@@ -29,6 +31,7 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
   };
   const { atMostMs = Infinity } = options.fields; // an untaken grant uses up its maximum hold time
   let takeTimeoutMs = Math.min(firstTakeTimeoutMs, atMostMs / 10);
+  let missedGrants = 0;
   for (let hasWaited = false; ; hasWaited = true) {
     throwIfEnded();
     if (options.health) {
@@ -60,10 +63,11 @@ export async function acquire(core, options, signal, begin, waitMs = options.wai
     const hasExpired = failure.code === "CLAIM_EXPIRED";
     const mayRequeue = isGone || (hasExpired && atMostMs >= minRequeuedHoldMs);
     const error = requestError(hold, failure);
-    const hasMissedGrant = Boolean(hold.token) && !hasExpired;
+    const hasMissedGrant = Boolean(hold.token) || hasExpired;
+    if (hasMissedGrant) missedGrants++;
     if (hasMissedGrant) takeTimeoutMs = Math.min(2 * takeTimeoutMs, atMostMs / 5);
     // Only the cluster can say that a lock is held, so a call whose wait is over still tries the lock.
-    const wasLastTry = hasWaited && waitMs === 0 && !hasMissedGrant;
+    const wasLastTry = hasWaited && waitMs === 0 && (!hasMissedGrant || missedGrants >= maxMissedGrants);
     waitMs &&= Math.max(0, waitDeadline - now());
     if (!mayRequeue || wasLastTry || options.under.some((outer) => outer.isOver())) {
       if (mayStayHeld && hasSession) error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);

@@ -181,10 +181,10 @@ export class Hold {
     return this.#ending === undefined;
   }
 
-  /** Reports whether more than a quarter of the maximum hold time is gone, so that work which relies on that time must not begin. */
+  /** Reports whether more than a fifth of the maximum hold time is gone, so that work which relies on that time must not begin. */
   isHoldTimeShort() {
     const { atMostMs } = this.fields;
-    return Boolean(atMostMs) && atMostMs - (this.#maxHoldDeadline - now()) > Math.max(atMostMs / 4, toleratedHoldLossMs);
+    return Boolean(atMostMs) && atMostMs - (this.#maxHoldDeadline - now()) > Math.max(atMostMs / 5, toleratedHoldLossMs);
   }
 
   /** Takes the grant for the caller, unless the engine has given it back. The engine then reports the reason. */

@@ -9,23 +9,6 @@ import { linkSignals, pause } from "./timing.mjs";
 
 const checkIntervalMs = 1000; // between two looks at the job while a call is queued
 
-/** The end of the last turn of each client's jobs. @type {WeakMap<Core, Promise<void>>} */
-const lastTurns = new WeakMap();
-
-/**
- * Lets the jobs with a maximum hold time start one by one, and returns the function that ends the caller's turn. A job that blocks the
- * event loop would otherwise use up the hold time of a job whose start is already recorded, and so cost that job its attempt.
- * @param {Core} core
- */
-export async function awaitTurnToStart(core) {
-  const previous = lastTurns.get(core);
-  /** @type {PromiseWithResolvers<void>} */
-  const { promise, resolve } = Promise.withResolvers();
-  lastTurns.set(core, promise);
-  await previous;
-  return resolve;
-}
-
 /** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
 export async function lockJob(core, options, signal) {
   options.failsOnConflict = false; // so that no schedule stops

@@ -7,11 +7,21 @@ const maxWriteAttempts = 10; // while operators keep changing a record
 /**
  * Returns the transaction that writes the record of a plan. It fails if the record has changed since it was read, because conch once
  * pause and rm do not take the lock.
- * @param {string} name @param {Record<string, any>} plan
+ * @param {string} name @param {Record<string, any>} plan @param {boolean} [wantsPrevious] The result has the record that was replaced.
  */
-export function recordTxn(name, { record, modRevision }) {
+export function recordTxn(name, { record, modRevision }, wantsPrevious) {
   const key = `once/${name}`;
-  return { compares: [{ target: "MOD", key, number: modRevision }], success: [{ put: { key, value: record } }] };
+  return { compares: [{ target: "MOD", key, number: modRevision }], success: [{ put: { key, value: record, prev: wantsPrevious } }] };
+}
+
+/**
+ * Returns the transaction that takes a run out of the record again, unless the record has changed since.
+ * @param {string} name @param {Record<string, any>} plan With the key that its record has replaced, if any, in replaced.
+ */
+export function undoTxn(name, { record, replaced }) {
+  const key = `once/${name}`;
+  const undo = replaced ? { put: { key, value: replaced.value } } : { delete: { key } };
+  return { compares: [{ target: "VALUE", key, value: record }], success: [undo] };
 }
 
 /**

@@ -32,15 +32,24 @@ test("a job does not start under a lock that was lost while the start was record
   assert.deepEqual([job.mock.callCount(), node.sent("release").length], [0, 1]);
 });
 
-test("an attempt fails if much of its maximum hold time passes while the start is recorded", async (t) => {
-  const { node, client } = await start(t, { txn: () => skip(options.atMostMs / 2) ?? recorded });
-  const job = t.mock.fn();
-  await assert.rejects(client.once("job", options, job), { name: "ConchError", code: "CLAIM_EXPIRED" });
-  assert.deepEqual([job.mock.callCount(), node.sent("planRun").at(-1).exitCode], [0, 1]);
+test("a call restores the record and locks again if much of its maximum hold time passes while the start is recorded", async (t) => {
+  for (const prev of [undefined, { value: "earlier" }]) {
+    const { node, client } = await start(t, {
+      txn() {
+        if (node.sent("txn").length === 1) skip(options.atMostMs / 2);
+        return { succeeded: true, results: [{ txn: { succeeded: true, results: [{ put: { prev } }] } }] };
+      },
+    });
+    const { value: leftMs } = await client.once("job", options, (lock) => lock.remainingMs());
+    assert(leftMs > 0.9 * options.atMostMs, `${leftMs} ms were left`);
+    const { compares, success } = node.sent("txn")[1];
+    const restored = success[0].delete ? undefined : String(success[0].put.value);
+    assert.deepEqual([String(compares[0].value), restored], ["started", prev?.value]);
+  }
 });
 
-test("jobs that block the event loop each start with their maximum hold time, and record one start", async (t) => {
-  const { node, client } = await start(t);
+test("jobs that block the event loop each start with their maximum hold time", async (t) => {
+  const { client } = await start(t);
   const job = (lock) => {
     const leftMs = lock.remainingMs();
     skip(0.7 * options.atMostMs);
@@ -48,5 +57,4 @@ test("jobs that block the event loop each start with their maximum hold time, an
   };
   const results = await Promise.allSettled(["a", "b"].map((name) => client.once(name, options, job)));
   for (const { value, reason } of results) assert(value?.value > 0.9 * options.atMostMs, reason ?? `${value.value} ms were left`);
-  assert.equal(node.sent("txn").length, 2);
 });
