@@ -21,11 +21,21 @@ final class OutcomesWorker {
     Duration period = Duration.ofSeconds(Long.parseLong(System.getenv("WORK_PERIOD")));
     try (Conch conch = Conch.fromEnvironment()) {
       if (period.isZero()) {
-        conch.lead(name, "", OutcomesWorker::work);
+        conch.lead(name, "", electionOptions(), OutcomesWorker::work);
       } else {
         schedule(conch, name, period);
       }
     }
+  }
+
+  private static ElectionOptions electionOptions() {
+    if (System.getenv("WORK_GUARD") == null) {
+      return ElectionOptions.DEFAULTS;
+    }
+    return ElectionOptions.builder().healthCheck(() -> {
+      useResource("check", () -> { });
+      return true;
+    }).build();
   }
 
   private static void schedule(Conch conch, String name, Duration period) throws InterruptedException {
@@ -44,6 +54,10 @@ final class OutcomesWorker {
   }
 
   private static void work(Lease lease) throws IOException, InterruptedException {
+    useResource("work", lease::check);
+  }
+
+  private static void useResource(String verb, Runnable beforeRequest) throws IOException, InterruptedException {
     String[] address = System.getenv("WORK_RESOURCE").split(":");
     try (Socket resource = new Socket(address[0], Integer.parseInt(address[1]))) {
       BufferedReader responses = new BufferedReader(new InputStreamReader(resource.getInputStream(), StandardCharsets.UTF_8));
@@ -53,8 +67,8 @@ final class OutcomesWorker {
         } else if (!"more".equals(response)) {
           throw new IOException(response);
         }
-        lease.check();
-        resource.getOutputStream().write(("work " + System.getenv("WORK_MACHINE") + " 0\n").getBytes(StandardCharsets.UTF_8));
+        beforeRequest.run();
+        resource.getOutputStream().write((verb + " " + System.getenv("WORK_MACHINE") + " 0\n").getBytes(StandardCharsets.UTF_8));
       }
     }
   }
