@@ -11,9 +11,23 @@ NAME = os.environ["WORK_NAME"]
 PERIOD = int(os.environ["WORK_PERIOD"])
 
 
-def work(lock: conch.Claim, _run: object = None) -> None:
+def connect(timeout: float | None = None) -> socket.socket:
     host, port = os.environ["WORK_RESOURCE"].split(":")
-    with socket.create_connection((host, int(port))) as resource, resource.makefile() as responses:
+    return socket.create_connection((host, int(port)), timeout)
+
+
+def check_health() -> None:
+    with connect(timeout=5) as resource, resource.makefile() as responses:
+        resource.sendall(f"check {os.environ['WORK_MACHINE']} 0\n".encode())
+        response = responses.readline().strip()
+        if response == "hang":
+            responses.readline()  # until the socket's timeout
+        if response != "done":
+            raise OSError(response)
+
+
+def work(lock: conch.Claim, _run: object = None) -> None:
+    with connect() as resource, resource.makefile() as responses:
         while True:
             lock.check()
             resource.sendall(f"work {os.environ['WORK_MACHINE']} 0\n".encode())
@@ -40,6 +54,6 @@ if PERIOD:
     schedule()
 else:
     try:
-        conch.lead(NAME, work)
+        conch.lead(NAME, work, health_check=check_health if "WORK_GUARD" in os.environ else None)
     except (OSError, conch.ConchError) as error:
         sys.exit(f"{NAME}: {error}")

@@ -11,6 +11,7 @@ from typing import Awaitable, Optional
 import conch
 
 CALL, WORK, WAIT = sys.argv[1:]
+has_worked = asyncio.Event()
 
 
 def say(line: str) -> None:
@@ -43,11 +44,12 @@ async def work(client: conch.AsyncClient) -> None:
         finally:
             child.terminate()
     say("working")
+    has_worked.set()
     if WORK == "fail":
         raise OSError("the work fails")
     if WORK == "exit":
         sys.exit(3)
-    if WORK == "hang":
+    if WORK in ("hang", "unhealthy"):
         block_loop()
     while WORK == "gated" and not is_gate_open():
         await asyncio.sleep(0.1)
@@ -62,7 +64,8 @@ async def run_locked(client: conch.AsyncClient, wait: Optional[float]) -> None:
 
 
 async def lead(client: conch.AsyncClient) -> None:
-    await client.lead("billing/outbox", lambda _: work(client))
+    health_check = (lambda: not has_worked.is_set()) if WORK == "unhealthy" else None
+    await client.lead("billing/outbox", lambda _: work(client), health_check=health_check)
 
 
 async def run_until(timeout: asyncio.Timeout, client: conch.AsyncClient) -> None:

@@ -11,6 +11,7 @@ from typing import Callable, Optional
 import conch
 
 CALL, WORK, WAIT = sys.argv[1:]
+has_worked = threading.Event()
 
 
 def say(line: str) -> None:
@@ -29,11 +30,12 @@ def work(lock: conch.Claim) -> None:
             child.terminate()
         return
     say("working")
+    has_worked.set()
     if WORK == "fail":
         raise OSError("the work fails")
     if WORK == "exit":
         sys.exit(3)
-    if WORK == "hang":
+    if WORK in ("hang", "unhealthy"):
         time.sleep(3600)
     while WORK == "gated" and not os.path.exists(os.environ["GATE"]):
         time.sleep(0.1)
@@ -67,7 +69,8 @@ def main() -> None:
     if CALL == "once":
         report(lambda: conch.once("billing/outbox", lambda lock, _: work(lock), cron="@yearly", zone="UTC", attempts=2))
         return
-    report(lambda: conch.lead("billing/outbox", work) if CALL == "lead" else run_locked(float(WAIT) or None))
+    health_check = (lambda: not has_worked.is_set()) if WORK == "unhealthy" else None
+    report(lambda: conch.lead("billing/outbox", work, health_check=health_check) if CALL == "lead" else run_locked(float(WAIT) or None))
     for _ in sys.stdin:
         report(lambda: run_locked(2))
 

@@ -65,14 +65,16 @@ def test_lead_ends_when_another_term_cannot_help(client, name):
 def test_error_that_ends_a_background_task_is_printed_by_default(name):
     task = f"asyncio.wait([asyncio.ensure_future(conch.AsyncClient().lead({name!r}, lambda leader: 1 / 0, ttl=600, retry=False))])"
     output = python(f"import asyncio, conch, sys\nsys.stderr = sys.stdout\nasync def main(): await {task}\nasyncio.run(main())")
-    assert f"election {name!r}: ZeroDivisionError: division by zero; no longer campaigning\n" in output
+    assert f"election {name!r}: ZeroDivisionError: division by zero; no longer campaigning\nTraceback" in output
+    assert "in <lambda>" in output
 
 
 @pytest.mark.parametrize("option", ["retry=True", "attempts=2"])
 def test_retried_error_of_a_job_is_printed_by_default(name, option):
     job = "lambda lock, run: 1 / (run.attempt - 1)"
     output = python(f"import conch, sys; sys.stderr = sys.stdout; conch.once({name!r}, {job}, every=366 * 86400, {option})")
-    assert output == f"job {name!r}: ZeroDivisionError: division by zero; this attempt has failed\n"
+    assert output.startswith(f"job {name!r}: ZeroDivisionError: division by zero; this attempt has failed\nTraceback")
+    assert "in <lambda>" in output
 
 
 def test_watch_reports_a_rejected_credential_and_resumes(relay, relayed, name, caplog):

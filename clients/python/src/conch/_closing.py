@@ -161,6 +161,7 @@ class _Closing(_Task):
 
     def _finish(self) -> None:
         self.dispatcher.finish(self)
+        self.dispatcher.renewals.remove(self._session)  # of a leader that has stepped down
         self.dispatcher.withdrawals.pop(self, None)
         self._hold.engine.delayed.pop(self._hold, None)
         self._release_callers()

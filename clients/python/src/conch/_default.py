@@ -9,6 +9,7 @@ from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple, Unpack
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
 from ._events import _T
+from ._health import _HealthCheck
 from ._job_result import JobRun, _JobOutcome
 from ._options import _Duration, _OnLost, _suggests_wait
 from ._zone_name import _Zone
@@ -117,7 +118,17 @@ def elect(
     )
 
 
-def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options: Unpack[_LeadOptions]) -> _T:
+def lead(
+    name: str,
+    fn: Callable[[Claim], _T],
+    *,
+    retry: bool = True,
+    health_check: Optional[_HealthCheck] = None,
+    health_interval: _Duration = 2.0,
+    health_timeout: _Duration = 5.0,
+    health_failures: int = 3,
+    **options: Unpack[_LeadOptions],
+) -> _T:
     """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
     When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
@@ -125,13 +136,22 @@ def lead(name: str, fn: Callable[[Claim], _T], *, retry: bool = True, **options:
     and after a campaign that the cluster has rejected. Invalid arguments end the call. So does a shutdown by cancellation, Ctrl-C or
     sys.exit, even if the cleanup of fn then raises another exception.
 
-    retry: if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
+    retry:           if False, lead logs and raises an exception from fn, and the error of a campaign that has failed.
+    health_check:    a function without arguments, which fails by raising, by returning False, or by not returning in time. The
+                     candidate joins the queue after a pass, and leaves it after a failure. The check runs in a thread of the client.
+    health_interval: the time from the end of one check to the start of the next. Two checks never run at once.
+    health_timeout:  how long a check may run.
+    health_failures: after this many failures in a row, the leadership is lost with the code UNHEALTHY. The next leader starts
+                     when fn returns, or after the lock delay.
 
     The other options are the same as for elect. The timeout wait counts across failed campaigns, and starts again after each term.
 
     The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.
     """
-    return _default_client().lead(name, fn, retry=retry, **options)
+    return _default_client().lead(
+        name, fn, retry=retry, health_check=health_check, health_interval=health_interval, health_timeout=health_timeout,
+        health_failures=health_failures, **options,
+    )
 
 
 def once(

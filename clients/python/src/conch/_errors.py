@@ -6,6 +6,7 @@ import logging
 from typing import Any, Mapping, Optional, Tuple
 
 _log = logging.getLogger("conch")
+_UNHEALTHY = "UNHEALTHY"  # the error code of a failed health check, which the cluster never sends
 _LATE_START = "too little of its maximum hold time (at_most) was left for the work to start, as when the event loop is blocked"
 
 

@@ -8,7 +8,7 @@ import math
 import os
 import threading
 import weakref
-from typing import Callable, List, Optional
+from typing import Callable, List, Optional, Protocol
 
 from ._callers import _Caller, _is_stranded
 from ._cancellation import _CancellationCheck
@@ -17,15 +17,26 @@ from ._closing import _Closing
 from ._codec import _Message
 from ._dispatcher import _Request
 from ._engine import _Engine
-from ._errors import Lost
+from ._errors import _UNHEALTHY, Lost
 from ._events import _Event, _Ticket
 from ._guard import _Guard
 from ._hold_state import _HoldState
 from ._loop_monitor import _LoopMonitor
 from ._options import _Options
+from ._retry_log import _WARNING_INTERVAL
 from ._session import _Session, _Wait, _Write
 from ._term_reason import _LOST, _term_reason
 from ._workers import _log_later
+
+_MIN_RETURN_TIME = 1.0  # seconds that a leader's function gets to return after a loss before that is logged, even without a lock delay
+
+
+class _HealthChecks(Protocol):
+    """The health checks of a candidate or leader."""
+
+    def inspect(self, now: float) -> None: ...
+
+    def stop(self, hold: _Hold) -> None: ...
 
 
 class _Hold(_HoldState):
@@ -48,6 +59,7 @@ class _Hold(_HoldState):
         self.inner_lost_at = -math.inf  # when the loss of an inner hold last cancelled work inside this hold
         self.scoped = scoped  # it belongs to a with statement
         self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
+        self.runs_leader_function = False  # of lead, which cannot campaign again until the function returns
         self.given_back = False
         self.has_work_ended = False  # while the lock was held, so a later loss is not reported
         self.is_overdue = False  # its caller had not taken the grant by take_deadline
@@ -63,11 +75,15 @@ class _Hold(_HoldState):
         self._resign_reason = ""
         self._has_temporary_keys = False
         self._was_lost = False
+        self._has_stepped_down = False  # after failed health checks; its resignation then does not wait for given_back
+        self._is_work_cancelled = False  # so the end of the work does not shorten the lock delay
 
         # Only the engine's thread uses these.
         self._session: Optional[_Session] = None
         self._loop_monitor: Optional[_LoopMonitor] = None
+        self.health: Optional[_HealthChecks] = None  # until the hold is over
         self._is_loss_reported = self._is_closing = False
+        self._ignored_loss_logged_at = -math.inf
 
     def over(self) -> Optional[Lost]:
         """Return why the claim is over; None: it is not."""
@@ -118,6 +134,7 @@ class _Hold(_HoldState):
         The hold needs no renewal meanwhile, because the cluster keeps its place for the lock delay after its deadline.
         """
         if not self.given_back:
+            self._is_work_cancelled = True
             self.confirm_at = cancelled_at + self.options.lock_delay
 
     def withdraw_at_exit(self) -> bool:
@@ -156,7 +173,9 @@ class _Hold(_HoldState):
         if not self.given_back:
             self._was_lost = lost
             self.given_back = True
-        if not self.closed.is_set:
+        if self._has_stepped_down:
+            self.engine.post(self._finish_step_down)
+        elif not self.closed.is_set:
             self.end("NOT_HOLDER", "it was released")
             self.engine.post(self._close, until=self.closed)
 
@@ -222,11 +241,15 @@ class _Hold(_HoldState):
         elif self.token and not self.delivered and (now >= self.take_deadline or not self.is_live()):
             self.is_overdue = self.is_overdue or self.is_live()  # before the decision, because the caller reads it right after
             abandoned = not self.decide_delivery(False) or abandoned
+        if self.health:
+            self.health.inspect(now)
         if abandoned or self.given_back:
-            if not self._is_closing:
+            if not self._is_closing or self._has_stepped_down:
                 self.give_back()
         elif not self.is_live():
             self.handle_end()
+            if self.runs_leader_function:
+                self._log_ignored_loss(now)
             if not guarded and now > self.kept_until():  # until then, Client.close confirms the stop
                 self.engine.holds.pop(self, None)
         elif self.token:
@@ -237,6 +260,33 @@ class _Hold(_HoldState):
                 self._loop_monitor.inspect(self.name, now)
             return self.deadline
         return math.inf
+
+    def _log_ignored_loss(self, now: float) -> None:
+        seconds = now - self._ended_at
+        if seconds >= max(self.options.lock_delay, _MIN_RETURN_TIME) and now >= self._ignored_loss_logged_at + _WARNING_INTERVAL:
+            self._ignored_loss_logged_at = now
+            message = "election %r: the leader's function has not returned %.0f s after the loss, so this replica is not a standby"
+            _log_later(logging.ERROR, message, self.name, seconds)
+
+    def step_down(self, why: str) -> None:
+        """End the leadership of an unhealthy leader. It resigns when its work has stopped, or else after the lock delay."""
+        session = self._session
+        self.end(_UNHEALTHY, why)
+        if not session or not self.is_unhealthy():
+            return
+        self.confirm_at = self._ended_at + self.options.lock_delay
+        self._has_stepped_down = self.needs_release = True
+        self._resign_reason = ""
+        self.handle_end()
+        renewals = self.engine.dispatcher.renewals
+        renewals.add(session, _now())  # until the resignation, or a lock delay longer than the TTL would end the term as expired
+        renewals.renew_soon(session)
+        self._close()
+
+    def _finish_step_down(self) -> None:
+        if not self._is_work_cancelled:
+            self.confirm_at = self.engine.dispatcher.inspect_at = min(self.confirm_at, _now())
+        self._forget()
 
     def _warn_of_missing_exit(self, abandoned: bool) -> None:
         guard = self.guard
@@ -274,6 +324,9 @@ class _Hold(_HoldState):
             return
         self.ended.set()  # the thread that ended the hold may have been interrupted
         self.decided.set()
+        if self.health:
+            self.health.stop(self)
+            self.health = None  # the two refer to each other
         if self._session:
             self._session.stop(error)
         if self.is_lost() and self.delivered and not self.has_work_ended and not self._is_loss_reported:
@@ -288,7 +341,8 @@ class _Hold(_HoldState):
         if self._is_closing:
             return
         self._is_closing = True
-        self.handle_end()
+        if not self._has_stepped_down:
+            self.handle_end()
         session, self._session = self._session, None  # the two refer to each other
         if not session:
             self.mark_closed()
@@ -308,6 +362,8 @@ class _Hold(_HoldState):
         # A session that its holder has given up may still live, and its interrupted work must not count as released.
         if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
             fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}
+            if self._has_stepped_down:
+                fields["unhealthy"] = True
             steps = [("release" if self.kind == "locks" else "resign", {**fields, "name": self.name})]
         ends_claim = (not self._was_lost if steps else self._transferring) and not self._has_temporary_keys
         return _Closing(self, session, steps, _LOST if is_session_over else "", ends_claim)
@@ -318,6 +374,10 @@ class _Hold(_HoldState):
         if self.ticket:
             self.ticket.leave()
         self.on_closed = None  # it is part of a reference cycle
+        if not self._has_stepped_down:  # otherwise the work may still run
+            self._forget()
+        super().mark_closed()
+
+    def _forget(self) -> None:
         self.outer = []  # with hand-over-hand locking, each hold would keep all earlier holds
         self.engine.holds.pop(self, None)
-        super().mark_closed()

@@ -8,7 +8,7 @@ from typing import Any, Dict, List, Mapping, Optional, Tuple
 
 from ._clock import _now
 from ._engine import _Engine
-from ._errors import ConchError
+from ._errors import _UNHEALTHY, ConchError
 from ._events import _Event
 from ._options import _Options
 from ._workers import _log_later
@@ -57,6 +57,10 @@ class _HoldState:
     def decide_delivery(self, deliver: bool) -> bool:
         """Report whether the caller gets the hold. The caller may race with the engine or Client.close, and the first decides."""
         return self._delivery.setdefault("first", deliver)
+
+    def is_unhealthy(self) -> bool:
+        """Report whether a failed health check has ended the claim."""
+        return self._reasons.get("first", ("", ""))[0] == _UNHEALTHY
 
     def is_too_late_to_start(self) -> bool:
         return _now() >= self.start_deadline

@@ -15,17 +15,18 @@ from ._callers import _caller
 from ._cancellation import _CancellationCheck
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
-from ._errors import _LATE_START, ConchError, Lost, NotGranted, _forked
+from ._errors import _LATE_START, _UNHEALTHY, ConchError, Lost, NotGranted, _forked
 from ._events import _wait_for
+from ._health import _HealthMonitor, _HealthOptions
 from ._loss import _delay_if_cancelled, _LossHandler
 from ._messages import _is_transient
 from ._options import _accepts
 from ._retry_log import _describe_error, _log_failed_cleanup, _RetryLog
-from ._workers import _log_later
+from ._workers import _log_later, _workers
 
 # Seconds. The pause between campaigns doubles as long as the terms are short.
 _MIN_CAMPAIGN_PAUSE, _MAX_CAMPAIGN_PAUSE, _LONG_TERM = 0.1, 15.0, 30.0
-_PERMANENT_CAMPAIGN_ERRORS = {"CLOSED", "DEADLOCK", "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND"}
+_PERMANENT_CAMPAIGN_ERRORS = {"CLOSED", "DEADLOCK", "INVALID_ARGUMENT", "AGING_MISMATCH", "CELL_NOT_FOUND", _UNHEALTHY}
 
 
 def _check_leader_function(name: str, function: Callable[..., Any], blocking: bool) -> None:
@@ -37,17 +38,20 @@ def _check_leader_function(name: str, function: Callable[..., Any], blocking: bo
         raise TypeError(f"{name}: the function is a coroutine function: use AsyncClient.lead")
 
 
-async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, blocking: bool) -> Any:
+async def _lead(candidate: _Claim, function: Callable[[Any], Any], retry: bool, health: _HealthOptions, blocking: bool) -> Any:
     """Return the result of the first call of function that ends while this process still leads."""
     process = os.getpid()
     try:
         _check_leader_function(candidate.name, function, blocking)
+        if health.check is not None:
+            _workers().bind_loop()
+            candidate._lock.health = _HealthMonitor(candidate.name, health)
         return await _campaign_until_done(candidate, function, retry, blocking)
     except Exception as e:
         timed_out = isinstance(e, NotGranted) and candidate._lock.options.wait is not None
         closed = isinstance(e, ConchError) and e.code == "CLOSED" and candidate._lock.engines.closed.is_set
         if process == os.getpid() and not timed_out and not closed:  # nobody sees the exception of a background task
-            _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e))
+            _log_later(logging.ERROR, "election %r: %s; no longer campaigning", candidate.name, _describe_error(e), error=e)
         raise
 
 
@@ -61,7 +65,8 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
         shutdown: Optional[BaseException] = None
         try:
             async with section as leader:
-                elected = _now()
+                assert section.hold
+                elected, section.hold.runs_leader_function = _now(), True
                 try:
                     result = function(leader) if blocking else await _run_as_task(function, leader)
                     if blocking and inspect.isawaitable(result):

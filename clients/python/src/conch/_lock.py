@@ -14,8 +14,9 @@ from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
 from ._dispatcher import _SILENCE_TIMEOUT
 from ._engine import _Engines, _process_has_token
-from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _started_late
+from ._errors import _UNHEALTHY, ConchError, Lost, NotGranted, _client_closed, _forked, _invalid, _started_late
 from ._events import _Ticket, _wait_for, _wait_for_cleanup
+from ._health import _HealthMonitor
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _enclosing_holds, _Holds, _protecting_holds
 from ._loss import _LossHandler
@@ -48,6 +49,7 @@ class _Lock:
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
         self.is_job = False  # likewise
+        self.health: Optional[_HealthMonitor] = None  # set by a call of lead, which also has the object to itself
         self.holds = _Holds(options.exclusive)
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
@@ -71,6 +73,8 @@ class _Lock:
             hold.outer = named + outer
             try:
                 await self._wait_for_turn(hold, waiting)
+                if self.health:
+                    await self.health.admit(hold, waiting)
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 under = [h.token for h in named if h.is_live()]
                 hold.request(_Wait(began, wait, under, [h.token for h in enclosing], take_timeout))
@@ -93,7 +97,7 @@ class _Lock:
                 hold.give_back()
                 if not hold.requeues:
                     error = _error_for_waiter(e, hold, waiting)
-                    if may_requeue and isinstance(e, Lost):
+                    if may_requeue and isinstance(e, Lost) and not hold.is_unhealthy():
                         error = _started_late(hold.name) if is_missed else _outage_error(hold)
                     await _await_withdrawal(hold, error, blocking)
                     if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
@@ -102,7 +106,8 @@ class _Lock:
                         raise
                     raise error from None
                 cause = "the program was blocked, so its grant was given back" if hold.is_overdue else str(e)
-                _log_later(logging.INFO, "%s; requesting %r again", cause, hold.name)
+                if hold.session or not hold.is_unhealthy():  # the health checks have their own log
+                    _log_later(logging.INFO, "%s; requesting %r again", cause, hold.name)
             if is_missed and missed_grants >= _MAX_MISSED_GRANTS:
                 missed_log = missed_log or _RetryLog()
                 missed_log.warn("%r: %s; requesting it again", hold.name, _started_late(hold.name))
@@ -243,10 +248,10 @@ async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> 
 
 
 def _may_requeue(error: BaseException, hold: _Hold, has_waited: bool, is_missed: bool) -> bool:
-    """Report whether a wait has ended without an answer: by a missed grant, a session that the cluster does not know, or an outage."""
+    """Report whether a wait has ended without an answer: by a missed grant, a failed health check, an unknown session, or an outage."""
     if not isinstance(error, ConchError) or hold.was_ended_by_operator:
         return False
-    return is_missed or error.code in _SESSION_ENDED or (has_waited and _is_transient(error))
+    return is_missed or error.code in (_UNHEALTHY, *_SESSION_ENDED) or (has_waited and _is_transient(error))
 
 
 def _outage_error(hold: _Hold) -> ConchError:
@@ -286,7 +291,7 @@ async def _withdraw_for_certain(hold: _Hold, waiting: _Waiting) -> None:
         await waiting.wait_for((hold.closed,), None)
         if not await waiting.wait_for((hold.withdrawn, hold.engine.closed), waiting.time_left(at_least=_REQUEUE_PAUSE)):
             raise _outage_error(hold)
-        if not hold.is_overdue:
+        if not hold.is_overdue and not hold.is_unhealthy():  # the next health check has its own pause
             await waiting.wait_for((hold.engine.closed,), _jitter(_REQUEUE_PAUSE))
     finally:
         if hold.process == os.getpid():

@@ -111,9 +111,9 @@ class _Workers:
     """The pools of one process, which all clients share."""
 
     def __init__(self) -> None:
-        self.callbacks = _Pool(_MAX_CALLBACK_THREADS, self._start_worker)
-        self.files = _Pool(1, self._start_worker)  # reads them for callers, whose code does no I/O
-        self.logs = _Pool(1, self._start_worker)
+        self.callbacks = _Pool(_MAX_CALLBACK_THREADS, self.start_worker)
+        self.files = _Pool(1, self.start_worker)  # reads them for callers, whose code does no I/O
+        self.logs = _Pool(1, self.start_worker)
         self._spawn: Optional[Callable[[Callable[[], None]], None]] = None  # starts a greenlet; any thread may call it
 
     def bind_loop(self) -> None:
@@ -122,7 +122,8 @@ class _Workers:
         if green and green.threads and green.is_main_thread():
             self._spawn = green.spawner()
 
-    def _start_worker(self, work: Callable[[], None]) -> bool:
+    def start_worker(self, work: Callable[[], None]) -> bool:
+        """Run work in a new thread or greenlet. False: the process is at its limit, or is exiting."""
         if self._spawn and not sys.is_finalizing():
             self._spawn(work)
             return True

@@ -23,7 +23,7 @@ def main(stop: threading.Event) -> int:
     print(result.value + 1)  # type: ignore[operator]
     if result.ran:
         return result.value + result.run.attempt
-    return conch.lead("a", lambda leader: leader.token, priority=1)
+    return conch.lead("a", lambda leader: leader.token, priority=1, health_check=stop.is_set, health_timeout=timedelta(seconds=1))
 
 
 async def task(client: conch.AsyncClient) -> bool:
