@@ -8,13 +8,13 @@ import * as conch from "../../../clients/node/conch.mjs";
 const { WORK_NAME: name, WORK_RESOURCE, WORK_MACHINE, WORK_PERIOD, WORK_ATTEMPTS, WORK_GUARD } = process.env;
 const everyMs = 1000 * Number(WORK_PERIOD);
 
-/** @param {conch.Claim} lock */
-async function work({ signal }) {
+/** @param {"work" | "check"} verb @param {AbortSignal} signal */
+async function useResource(verb, signal) {
   const [host, port] = WORK_RESOURCE.split(":");
   const resource = connect(Number(port), host);
   try {
     for (let response = "more"; response !== "done"; ) {
-      if (response === "more") resource.write(`work ${WORK_MACHINE} 0\n`);
+      if (response === "more") resource.write(`${verb} ${WORK_MACHINE} 0\n`);
       else if (response !== "hang") throw new Error(response);
       response = String(await once(resource, "data", { signal })).trim();
     }
@@ -22,6 +22,12 @@ async function work({ signal }) {
     resource.destroy();
   }
 }
+
+/** @param {conch.Claim} lock */
+const work = (lock) => useResource("work", lock.signal);
+
+/** @param {AbortSignal} signal */
+const healthCheck = (signal) => useResource("check", signal);
 
 /** @param {Error} error */
 const report = (error) => console.error(`${name}: ${error.message}`);
@@ -34,4 +40,4 @@ async function schedule() {
   }
 }
 
-await (everyMs ? schedule() : conch.lead(name, work).catch(report));
+await (everyMs ? schedule() : conch.lead(name, WORK_GUARD ? { healthCheck } : {}, work).catch(report));
