@@ -9,7 +9,7 @@ const cancelledAtByError = new WeakMap();
 const abortNames = ["AbortError", "TimeoutError"];
 
 /** Reports whether exec or execSync has killed its child, as after a timeout. @param {any} error */
-const isFromKilledChild = (error) => error.killed === true || (error.code === "ETIMEDOUT" && /^spawnSync/.test(error.syscall));
+const isFromKilledChild = (error) => error.killed === true || (error.code === "ETIMEDOUT" && String(error.syscall).startsWith("spawnSync"));
 
 /** Reports whether an error or one of its causes says that a child process was killed. @param {unknown} error */
 export const hasKilledChild = (error) => causesOf(error).values().some(isFromKilledChild);

@@ -94,7 +94,10 @@ export class HealthCheck {
     }
   }
 
-  /** A check that has timed out must return before the next check starts. @returns {Promise<{ cause: string, error?: unknown } | undefined>} */
+  /**
+   * A check that has timed out must return before the next check starts.
+   * @returns {Promise<{ cause: string, error?: unknown } | undefined>} The failure, if any.
+   */
   async #checkInTime() {
     const timeout = { cause: `timed out after ${this.#timeoutMs / 1000} s` };
     const deadline = now() + this.#timeoutMs;

@@ -8,6 +8,7 @@ import { session, startFakeNode } from "./fake-node.mjs";
 
 const options = { everyMs: 86_400_000, ttlMs: 36_000_000, atMostMs: 3_600_000 };
 const recorded = { succeeded: true, results: [{ txn: { succeeded: true } }] };
+const text = (bytes) => Buffer.from(bytes).toString();
 
 async function start(t, handlers) {
   const node = await startFakeNode(t, {
@@ -15,9 +16,7 @@ async function start(t, handlers) {
     txn: () => recorded,
     ...handlers,
   });
-  const client = new Client(node.endpoint, { logger: { info() {}, warn() {} } });
-  t.after(() => client.close());
-  return { node, client };
+  return { node, client: new Client(node.endpoint, { logger: { info() {}, warn() {} } }) };
 }
 
 test("a job does not start under a lock that was lost while the start was recorded", async (t) => {
@@ -30,6 +29,7 @@ test("a job does not start under a lock that was lost while the start was record
   const job = t.mock.fn();
   await assert.rejects(client.once("job", options, job), { name: "Lost", code: "CLAIM_BROKEN" });
   assert.deepEqual([job.mock.callCount(), node.sent("release").length], [0, 1]);
+  await client.close();
 });
 
 test("a call restores the record and locks again if much of its maximum hold time passes while the start is recorded", async (t) => {
@@ -43,8 +43,9 @@ test("a call restores the record and locks again if much of its maximum hold tim
     const { value: leftMs } = await client.once("job", options, (lock) => lock.remainingMs());
     assert(leftMs > 0.9 * options.atMostMs, `${leftMs} ms were left`);
     const { compares, success } = node.sent("txn")[1];
-    const restored = success[0].delete ? undefined : String(success[0].put.value);
-    assert.deepEqual([String(compares[0].value), restored], ["started", prev?.value]);
+    const restored = success[0].delete ? undefined : text(success[0].put.value);
+    assert.deepEqual([text(compares[0].value), restored], ["started", prev?.value]);
+    await client.close();
   }
 });
 
@@ -57,4 +58,5 @@ test("jobs that block the event loop each start with their maximum hold time", a
   };
   const results = await Promise.allSettled(["a", "b"].map((name) => client.once(name, options, job)));
   for (const { value, reason } of results) assert(value?.value > 0.9 * options.atMostMs, reason ?? `${value.value} ms were left`);
+  await client.close();
 });
