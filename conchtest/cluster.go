@@ -45,10 +45,17 @@ func (panicReporter) Fatalf(format string, args ...any) { panic(fmt.Sprintf(form
 // Option configures the cluster that New or Start runs.
 type Option func(*options)
 
-type options struct{ nodes int }
+type options struct {
+	nodes         int
+	tokensFromOne bool
+}
 
 // Nodes sets the number of nodes, from 1 to 5. The default is 1.
 func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
+
+// TokensFromOne starts the fencing tokens at 1, instead of from the clock. [sdk.KeepFor] then caches locks at once, which a new
+// cluster does only after a minute. A database that an earlier test has fenced rejects such tokens.
+func TokensFromOne() Option { return func(o *options) { o.tokensFromOne = true } }
 
 // New starts a cluster that runs until the test ends. It returns when the cluster is ready for requests.
 func New(t testing.TB, opts ...Option) *Cluster {
@@ -76,15 +83,15 @@ func Start(opts ...Option) (*Cluster, error) {
 		return nil, fmt.Errorf("conchtest: invalid number of nodes %d: must be between 1 and %d", o.nodes, maxNodes)
 	}
 	c := &Cluster{t: panicReporter{}, clients: map[*sdk.Client]*connSet{}}
-	if err := c.start(o.nodes); err != nil {
+	if err := c.start(o); err != nil {
 		return nil, fmt.Errorf("conchtest: %w", errors.Join(err, c.shutDownNodes()))
 	}
 	return c, nil
 }
 
-func (c *Cluster) start(nodes int) error {
+func (c *Cluster) start(o options) error {
 	var members []coordinator.Member
-	for i := range nodes {
+	for i := range o.nodes {
 		n, err := newNode(fmt.Sprintf("n%d", i+1))
 		if err != nil {
 			return err
@@ -93,7 +100,7 @@ func (c *Cluster) start(nodes int) error {
 		members = append(members, coordinator.Member{Name: n.name, Peer: n.peers.Addr().String()})
 	}
 	err := c.forEachNode(func(n *node) error {
-		n.members = members
+		n.members, n.tokensFromOne = members, o.tokensFromOne
 		return n.start()
 	})
 	if err != nil {

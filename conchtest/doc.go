@@ -13,7 +13,8 @@
 //
 // [New] returns a ready cluster within milliseconds, and the cluster stops when the test ends. It runs the same
 // server as conch serve, with data in memory and ports on the loopback interface. Code that creates its own client
-// can connect to [Cluster.Endpoints].
+// can connect to [Cluster.Endpoints]. As in any new cluster, fencing tokens start from the clock, so tests that run one
+// after another can share a fenced database.
 //
 // A cluster has one node by default. [Nodes] adds more, which take about 100 ms to form a cluster. Clients behave
 // the same either way: even a single node keeps all sessions and locks when it loses its leadership.

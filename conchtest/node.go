@@ -15,6 +15,7 @@ import (
 type node struct {
 	name           string
 	members        []coordinator.Member
+	tokensFromOne  bool
 	disk           *memdisk.Disk
 	clients, peers *reservedPort
 	server         *inproc.Node // nil while the node is stopped
@@ -37,6 +38,7 @@ func (n *node) start() (err error) {
 	n.server, err = inproc.Start(coordinator.Config{
 		Name: n.name, InitialCluster: n.members, DataDir: "/data", FS: n.disk, Version: "conchtest",
 		ClientListener: n.clients.newListener(), PeerListener: n.peers.newListener(),
+		CountersFromClock: !n.tokensFromOne,
 		// Use small log segments, because their memory must be zeroed, and fast elections.
 		Tuning: raftnode.Tuning{
 			SegmentBytes:   256 << 10,
