@@ -18,8 +18,8 @@
 //
 //  1. After acquiring the lock, advance the fence to your token: [SQL.Advance], [MySQL.Advance] or [Guard.Check].
 //  2. Read.
-//  3. Check the token atomically with every write: in the transaction that changes the data ([SQL.Check], [MySQL.Check]), or
-//     under the mutex that guards the data ([Guard.Do]). A separate check before the write only narrows the race.
+//  3. Check the token atomically with every write: in the transaction that changes the data ([SQL.Check], [Postgres.CheckPgx],
+//     [MySQL.Check]), or under the mutex that guards the data ([Guard.Do]). A separate check before the write only narrows the race.
 //
 // Without step 1, a stale holder can write between your read and your write, and your write then overwrites its update.
 //

@@ -16,11 +16,21 @@ type Postgres struct{ SQL }
 
 // Check is like [SQL.Check], and also adds the token to the setting conch.token, from which protected tables read it. The setting
 // ends with the transaction, so it is safe on a pooled connection. To write under several locks, call Check for each lock.
-func (p Postgres) Check(ctx context.Context, tx *sql.Tx, resource string, token sdk.Token) error {
-	if err := p.SQL.Check(ctx, tx, resource, token); err != nil {
+func (Postgres) Check(ctx context.Context, tx *sql.Tx, resource string, token sdk.Token) error {
+	return recordAndSetToken(ctx, sqlTransaction{tx}, resource, token)
+}
+
+// CheckPgx is [Postgres.Check] for a pgx.Tx, from which Go infers the type parameters. To call Advance or Create with a pgx pool,
+// wrap the pool with OpenDBFromPool of pgx's package stdlib.
+func (Postgres) CheckPgx[T commandTag, R row](ctx context.Context, tx pgxTx[T, R], resource string, token sdk.Token) error {
+	return recordAndSetToken(ctx, pgxTransaction[T, R]{tx}, resource, token)
+}
+
+func recordAndSetToken(ctx context.Context, tx transaction, resource string, token sdk.Token) error {
+	if err := recordToken(ctx, tx, resource, token); err != nil {
 		return err
 	}
-	if _, err := tx.ExecContext(ctx, postgresAddTokenSQL, strconv.FormatUint(uint64(token), 10)); err != nil {
+	if _, err := tx.exec(ctx, postgresAddTokenSQL, strconv.FormatUint(uint64(token), 10)); err != nil {
 		return fmt.Errorf("fence: %q: cannot set conch.token: %w", resource, err)
 	}
 	return nil

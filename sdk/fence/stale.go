@@ -24,7 +24,7 @@ type StaleError struct {
 	Seen     sdk.Token // the highest token seen
 }
 
-// Error names the resource and both tokens. A recreated cluster issues tokens from 1 again, so the message for a token that is less
+// Error names the resource and both tokens. A recreated cluster can issue lower tokens, so the message for a token that is less
 // than half of the highest token also says how to reset the fence.
 func (e *StaleError) Error() string {
 	message := fmt.Sprintf("fence: %q: token %d is stale: %d has been seen; nothing was written", e.Resource, e.Token, e.Seen)
