@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -12,9 +13,14 @@ const (
 	leadWarningInterval = 30 * time.Second
 	// outageCheckInterval is how often Lead checks its session. An outage must last for two checks, so a failover causes no warning.
 	outageCheckInterval = 5 * time.Second
+	// minIgnoredLossDelay is how long a leader's function may take to return without an error in the log, even without a lock delay.
+	minIgnoredLossDelay = time.Second
 )
 
-const cannotCampaign = "conch: cannot campaign; retrying"
+const (
+	cannotCampaign = "conch: cannot campaign; retrying"
+	lossIgnored    = "conch: the leader's function has not returned after the loss, so this replica is not a standby"
+)
 
 var errNoResponse = errors.New("the cluster does not respond, and may have lost its quorum")
 
@@ -61,7 +67,7 @@ func (c *Client) logLeadWarnings(ctx context.Context, election string, warnings 
 		case w := <-warnings:
 			if time.Since(loggedAt) >= leadWarningInterval {
 				loggedAt = time.Now()
-				c.loggerOrDefault().Warn(w.message, "election", election, "error", w.err)
+				c.loggerOrDefault().Warn(w.message, "election", election, "error", withStack(w.err))
 			}
 		case <-checks.C:
 			outage := c.shared.outage()
@@ -72,5 +78,37 @@ func (c *Client) logLeadWarnings(ctx context.Context, election string, warnings 
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// withStack returns the value to log for err. Only the text handler of log/slog prints an error with %+v by itself.
+func withStack(err error) any {
+	if _, hasDetails := err.(fmt.Formatter); hasDetails {
+		return fmt.Sprintf("%+v", err)
+	}
+	return err
+}
+
+// logIgnoredLoss logs errors at a low rate while the function of Lead outlasts a loss by more than the lock delay. The caller must
+// call stop when the function has returned.
+func (l *Leadership) logIgnoredLoss() (stop func()) {
+	returned := make(chan struct{})
+	stopWaiting := context.AfterFunc(l.ctx, func() { // Nobody waits for this goroutine, so a blocked log delays no handover.
+		if !errors.Is(context.Cause(l.ctx), ErrLost) {
+			return
+		}
+		lostAt := time.Now()
+		for wait := max(l.delay, minIgnoredLossDelay); ; wait = leadWarningInterval {
+			select {
+			case <-returned:
+				return
+			case <-time.After(wait):
+			}
+			l.session.table.loggerOrDefault().Error(lossIgnored, "election", l.Name(), "lost_for", time.Since(lostAt).Round(time.Second))
+		}
+	})
+	return func() {
+		stopWaiting()
+		close(returned)
 	}
 }

@@ -3,6 +3,7 @@ package sdk_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
 	"log/slog"
 	"strings"
@@ -139,6 +140,54 @@ func TestLeadTellsClusterOnlyOfFailures(t *testing.T) {
 	} {
 		if _, got := c.run(t); got != c.want {
 			t.Errorf("after %s, Lead resigned with the reason %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestLeadLogsErrorsOnlyWhileItsFunctionOutlastsLossAndLockDelay(t *testing.T) {
+	for stopTime, want := range map[time.Duration]int{5 * time.Second: 0, 6 * time.Second: 1, 70 * time.Second: 3} {
+		var hasWorked atomic.Bool
+		check := sdk.HealthCheck{Check: func(context.Context) error {
+			if hasWorked.Load() {
+				return errors.New("no progress")
+			}
+			return nil
+		}}
+		work := func(ctx context.Context, _ sdk.Token) error {
+			hasWorked.Store(true)
+			<-ctx.Done()
+			time.Sleep(stopTime)
+			return nil
+		}
+		logged, _ := leadScenario{fn: work, options: []sdk.CampaignOption{sdk.WithHealthCheck(check)}}.run(t)
+		if got := strings.Count(logged, "ERROR conch: the leader's function has not returned"); got != want {
+			t.Errorf("a function that stops in %v caused %d errors, want %d; the log is %q", stopTime, got, want, logged)
+		}
+	}
+}
+
+// errorWithStack prints its origin only with %+v, as the errors of github.com/pkg/errors do.
+type errorWithStack struct{ error }
+
+func (e errorWithStack) Format(f fmt.State, _ rune) {
+	fmt.Fprint(f, e.Error())
+	if f.Flag('+') {
+		fmt.Fprint(f, " at feed.go:12")
+	}
+}
+
+func TestLeadLogsStackOfErrorThroughAnyLogger(t *testing.T) {
+	var out strings.Builder
+	fail := func(context.Context, sdk.Token) error { return errorWithStack{errors.New("no items")} }
+	for name, config := range map[string]sdk.Config{
+		"text":    {Slog: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))},
+		"JSON":    {Slog: slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))},
+		"zerolog": {Logger: zerolog.New(&out).Level(zerolog.WarnLevel)},
+	} {
+		out.Reset()
+		leadScenario{fn: fail, config: config}.run(t)
+		if !strings.Contains(out.String(), "no items at feed.go:12") {
+			t.Errorf("the %s logger got %q, want the error with its origin", name, out.String())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package conchcron
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -30,8 +31,16 @@ type failureLog struct {
 // warn logs err with the client's logger, unless err is nil or routine, or the job has just had a warning.
 func (f *failureLog) warn(client *sdk.Client, job, message string, err error) {
 	if err != nil && !slices.ContainsFunc(routineErrors, func(routine error) bool { return errors.Is(err, routine) }) && f.admit(job) {
-		client.Logger().Warn("conchcron: "+message, "job", job, "error", err)
+		client.Logger().Warn("conchcron: "+message, "job", job, "error", withStack(err))
 	}
+}
+
+// withStack returns the value to log for err. Only the text handler of log/slog prints an error with %+v by itself.
+func withStack(err error) any {
+	if _, hasDetails := err.(fmt.Formatter); hasDetails {
+		return fmt.Sprintf("%+v", err)
+	}
+	return err
 }
 
 func (f *failureLog) admit(job string) bool {

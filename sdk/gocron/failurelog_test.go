@@ -42,7 +42,14 @@ func TestLockerWarnsOnceAboutEachFailingJob(t *testing.T) {
 }
 
 func TestPanicIsAFailedRunAndReachesTheScheduler(t *testing.T) {
-	c, prefix := dialCluster(t), uniqueName(t)+"/"
+	var log strings.Builder
+	logger := slog.New(slog.NewJSONHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	c, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: endpoints, Slog: logger})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	prefix := uniqueName(t) + "/"
 	l, err := NewLocker(c, LockerConfig{Every: time.Hour, Prefix: prefix, TTL: waitTimeout})
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +64,7 @@ func TestPanicIsAFailedRunAndReachesTheScheduler(t *testing.T) {
 				t.Errorf("the scheduler recovered %v, want the job's panic", p)
 			}
 		}()
-		_ = l.Task("job", func(context.Context, Run) error { panic("nil map") })(t.Context())
+		_ = l.Task("job", panicInJob)(t.Context())
 	}()
 	_ = held.Unlock(t.Context())
 	kv, errGet := c.Get(t.Context(), once.Key(prefix+"job"))
@@ -68,4 +75,9 @@ func TestPanicIsAFailedRunAndReachesTheScheduler(t *testing.T) {
 	if exit := record.Last().Exit; exit == nil || *exit != 1 {
 		t.Errorf("the job's record is %s, want a run with the exit code 1", kv.Value)
 	}
+	if !strings.Contains(log.String(), "panicInJob") {
+		t.Errorf("the log is %q, want the stack of the panic", &log)
+	}
 }
+
+func panicInJob(context.Context, Run) error { panic("nil map") }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/conch-lock/conch/internal/jobrecord"
@@ -218,7 +219,12 @@ func (b *activeRun) runJob(ctx context.Context, fn Func) (err error) {
 	defer cancel(nil)
 	defer context.AfterFunc(b.holder.Context(), func() { cancel(context.Cause(b.holder.Context())) })()
 	err = errPanicked // The result is recorded in a deferred call, so that a panic keeps its stack and reaches gocron.
-	defer func() { err = b.endJob(ctx, err) }()
+	defer func() {
+		if err == errPanicked {
+			err = fmt.Errorf("%w\n%s", err, debug.Stack()) // A listener of gocron gets only the panic's value.
+		}
+		err = b.endJob(ctx, err)
+	}()
 	return fn(jobCtx, b.Run)
 }
 
