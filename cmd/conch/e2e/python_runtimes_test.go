@@ -19,7 +19,7 @@ func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 	runPatchedClientSuite(t, installFromPyPI(t, "gevent"), "gevent")
 }
 
-// TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that its README names.
+// TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that the reference names.
 func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs gevent and eventlet, and waits for locks to expire")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
@@ -43,7 +43,8 @@ func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
 
 // pypiVersions pins the packages that the tests install.
 var pypiVersions = map[string]string{
-	"celery": "5.7.0", "eventlet": "0.41.4", "fastapi": "0.172.0", "gevent": "26.9.0", "pytest": "9.2.0", "uvicorn": "0.59.1",
+	"apscheduler": "3.11.4", "celery": "5.7.0", "eventlet": "0.41.4", "fastapi": "0.173.0", "gevent": "26.9.0", "gunicorn": "27.0.1",
+	"pytest": "9.2.0", "uvicorn": "1.0.0",
 }
 
 // installFromPyPI returns a Python interpreter that has some of the packages in pypiVersions.
