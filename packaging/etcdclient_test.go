@@ -39,7 +39,7 @@ func TestSDKBuildsWithOlderEtcdClientAfterDocumentedFix(t *testing.T) {
 go get go.etcd.io/etcd/client/v3@$CLIENT
 go mod edit -require github.com/conch-lock/conch@v0.0.0 -replace "github.com/conch-lock/conch=$CHECKOUT"
 go mod tidy
-`+exampleByReason(t, "docs/go-client.md", fix)+`go run .
+`+exampleByReason(t, "clients/reference.md", fix)+`go run .
 go list -m go.etcd.io/etcd/client/v3`, "CLIENT="+client, "CHECKOUT="+checkout)
 				if kept := strings.HasSuffix(out, " "+client+"\n"); kept != strings.HasPrefix(fix, "keeps") {
 					t.Errorf("after the documented fix that %s, the program %s etcd's client %s, want %s; output:\n%s",

@@ -78,9 +78,9 @@ func TestGoGetWorksFromPrivateRepositoryAsDocumented(t *testing.T) {
 	tier.Require(t, tier.Packaging, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
-	lines := exampleByReason(t, "docs/go-client.md", "needs the address of your copy")
+	lines := exampleByReason(t, "clients/reference.md", "needs the address of your copy")
 	if !strings.Contains(lines, theirs) {
-		t.Fatalf("the example in docs/go-client.md does not contain the URL %s:\n%s", theirs, lines)
+		t.Fatalf("the example in clients/reference.md does not contain the URL %s:\n%s", theirs, lines)
 	}
 	lines = strings.ReplaceAll(lines, theirs, "file://"+repository)
 	user := t.TempDir()

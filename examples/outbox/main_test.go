@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -11,14 +12,17 @@ import (
 
 	"github.com/conch-lock/conch/conchtest"
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/testkit/bubble"
 	"github.com/conch-lock/conch/testkit/docexamples"
+	"github.com/conch-lock/conch/testkit/memcell"
 )
 
 func TestNeverTwoLeaders(t *testing.T) {
 	c := conchtest.New(t)
 	var working atomic.Int32
 	started := make(chan struct{}, 2)
-	send := func(ctx context.Context, _ *sdk.Leadership) error {
+	begin := func(context.Context, sdk.Token) error { return nil }
+	send := func(ctx context.Context, _ sdk.Token) error {
 		if working.Add(1) > 1 {
 			t.Error("two leaders work at once")
 		}
@@ -29,7 +33,7 @@ func TestNeverTwoLeaders(t *testing.T) {
 		return context.Cause(ctx)
 	}
 	for range 2 {
-		go relay(t.Context(), c.Client(), send)
+		go relay(t.Context(), c.Client(), begin, send)
 	}
 	<-started
 	c.Break("billing/outbox") // as an operator does
@@ -37,34 +41,60 @@ func TestNeverTwoLeaders(t *testing.T) {
 }
 
 func TestLeaderFinishesItsBatchAndResignsAtShutdown(t *testing.T) {
-	c := conchtest.New(t)
-	client := c.Client()
+	client := conchtest.New(t).Client()
 	ctx, shutDown := context.WithCancel(t.Context())
 	defer shutDown()
-	err := relay(ctx, client, func(ctx context.Context, leadership *sdk.Leadership) error {
+	err := relay(ctx, client, doNothing, func(batchCtx context.Context, _ sdk.Token) error {
 		shutDown()
-		return sendBatch(ctx, leadership)
+		if batchCtx.Err() != nil {
+			t.Error("the shutdown has canceled the batch, want the batch to finish")
+		}
+		return nil
 	})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("relay returned %v, want context.Canceled", err)
 	}
-	if _, err := client.Get(t.Context(), "billing/outbox/sent"); err != nil {
-		t.Errorf("reading the record of the last batch returned %v, want no error", err)
-	}
-	if info, err := client.ShowElection(t.Context(), "billing/outbox"); err != nil || info.Leader != nil {
+	if info, err := client.ShowElection(t.Context(), name); err != nil || info.Leader != nil {
 		t.Errorf("after the shutdown, the election has the leader %+v (error %v), want none", info.Leader, err)
 	}
 }
 
-func TestDeposedLeaderCannotRecordItsBatch(t *testing.T) {
-	c := conchtest.New(t)
-	err := relay(t.Context(), c.Client(), func(ctx context.Context, leadership *sdk.Leadership) error {
-		c.Break("billing/outbox")
-		return errors.Join(sdk.ErrStop, sendBatch(context.WithoutCancel(ctx), leadership))
+func doNothing(context.Context, sdk.Token) error { return nil }
+
+func TestLeaderStepsDownAfterMinuteWithoutBatchAndCampaignsAgain(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		node, began := memcell.NewNode(t, time.Now()), time.Now()
+		client, err := sdk.Dial(t.Context(), sdk.Config{
+			Endpoints: []string{"node:1"}, Dial: node.Dial, Now: func() time.Duration { return time.Since(began) },
+			Slog: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		batches := 0
+		err = relay(ctx, client, doNothing, func(ctx context.Context, _ sdk.Token) error {
+			batches++
+			switch batches {
+			case 1, 2: // These slow batches last more than a minute together.
+				time.Sleep(50 * time.Second)
+				return nil
+			case 3:
+				hungAt := time.Now()
+				<-ctx.Done()
+				if after := time.Since(hungAt); after < time.Minute || after > 67*time.Second {
+					t.Errorf("the hung leader stepped down after %v, want a minute and three checks", after)
+				}
+				return context.Cause(ctx)
+			}
+			return sdk.ErrStop
+		})
+		if !errors.Is(err, sdk.ErrStop) {
+			t.Errorf("relay returned %v, want ErrStop from its second term", err)
+		}
 	})
-	if !errors.Is(err, sdk.ErrNotHolder) {
-		t.Errorf("the batch of a leader that ignores its loss ended with %v, want ErrNotHolder", err)
-	}
 }
 
 func TestGuideShowsExactCopiesOfThisExample(t *testing.T) {
@@ -78,12 +108,12 @@ func TestGuideShowsExactCopiesOfThisExample(t *testing.T) {
 			shown[e.Reason] = e.Text
 		}
 	}
-	for _, file := range []string{"main.go", "main_test.go"} {
+	for _, file := range []string{"main.go", "main_test.go", "schema.sql"} {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := shown["examples/outbox/"+file+" has it"]; text == "" || !strings.Contains(string(source), "\n"+text) {
+		if text := shown["examples/outbox/"+file+" has it"]; text == "" || !strings.Contains("\n"+string(source), "\n"+text) {
 			t.Errorf("the guide shows %q, want a part of %s", text, file)
 		}
 	}

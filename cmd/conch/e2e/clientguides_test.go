@@ -133,7 +133,7 @@ func TestServerlessRecipesHoldNoLockWhileFrozen(t *testing.T) {
 	tier.Require(t, tier.Clients, "starts a cluster")
 	testenv.RequireSpareCPU(t, "the examples have the default TTL")
 	const freeze = `"kill -STOP $PPID; conch lock billing/orders/7 --try -- echo free; kill -CONT $PPID"`
-	page := markdownPage(t, "clients/README.md")
+	page := markdownPage(t, "clients/reference.md")
 	python, node := page.Examples[exampleIndex(t, page, "def handler")], page.Examples[exampleIndex(t, page, "function handler")]
 	python.Text += "import os\nhandler({'order': 7}, None)\nos.system(" + freeze + ")\nprint(handler({'order': 7}, None))\n"
 	node.Text += "import { execSync } from 'node:child_process';\nawait handler({ order: 7 });\n" +
