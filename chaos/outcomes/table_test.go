@@ -55,9 +55,9 @@ var (
 	electShards  = way{name: "elect-shards", client: cli, shards: 4, guard: healthCheck}
 	electFence   = way{name: "elect-fence", client: cli, fenced: true, guard: watchFile}
 	goLead       = way{name: "go-lead", client: golang, guard: healthCheck}
-	pythonLead   = way{name: "python-lead", client: python}
-	nodeLead     = way{name: "node-lead", client: node}
-	javaLead     = way{name: "java-lead", client: java}
+	pythonLead   = way{name: "python-lead", client: python, guard: healthCheck}
+	nodeLead     = way{name: "node-lead", client: node, guard: healthCheck}
+	javaLead     = way{name: "java-lead", client: java, guard: healthCheck}
 	goJob        = way{name: "go-job", client: golang, period: libraryPeriod}
 	pythonJob    = way{name: "python-job", client: python, period: libraryPeriod, attempts: 3, guard: timeLimit}
 	nodeJob      = way{name: "node-job", client: node, period: libraryPeriod, attempts: 3, guard: timeLimit}
@@ -145,13 +145,16 @@ var table = []row{
 	{goLead, logBlocked, onAll},
 	{pythonLead, failsAtOnce, onAll},
 	{pythonLead, failsLate, onOne},
+	{pythonLead, hangs, onOne},
 	{pythonLead, crashes, onOne},
 	{pythonLead, tokenRevoked, onAll},
 	{nodeLead, failsAtOnce, onAll},
+	{nodeLead, hangs, onAll},
 	{nodeLead, crashes, onAll},
 	{nodeLead, tokenRevoked, onAll},
 	{nodeLead, logBlocked, onAll},
 	{javaLead, failsAtOnce, onAll},
+	{javaLead, hangs, onOne},
 	{javaLead, tokenRevoked, onAll},
 	{javaLead, logBlocked, onAll},
 

@@ -70,6 +70,9 @@ func functionEnds(work string) func(*cell) {
 // guideHandsOver runs the leader of the client's guide, and logs the time until the next leader works.
 func guideHandsOver(end ending, limit time.Duration) func(*cell) {
 	return func(c *cell) {
+		if c.client == golang {
+			c.workerEnv = append(c.workerEnv, "DATABASE_URL="+c.startOutbox())
+		}
 		leader := startProcess(c.T, c.tools.guideCommand(c.T, c.client), c.workerEnv, c.client == command)
 		leader.expectEver(working)
 		successor := c.startSuccessor("lead", 1)

@@ -5,6 +5,8 @@ package rules
 import (
 	"syscall"
 	"time"
+
+	"github.com/conch-lock/conch/sdk"
 )
 
 func outerLost(call string) func(*cell) {
@@ -24,7 +26,7 @@ func outerLost(call string) func(*cell) {
 	}
 }
 
-// leaderHangs checks that begun work keeps its grant. A client that differs also warns.
+// leaderHangs checks that begun work without a health check keeps its grant. A client that differs also warns.
 func leaderHangs(c *cell) {
 	worker := c.startHolder("lead", "hang")
 	began := time.Now()
@@ -34,6 +36,33 @@ func leaderHangs(c *cell) {
 		worker.expect("(?i)event loop", began, time.Minute+ttl)
 	}
 	successor.forbid(working, time.Time{}, "the leader's work has not ended")
+}
+
+// hungLeaderIsReplaced checks that a health check ends the term of work that ignores its loss, and that the successor waits for the lock
+// delay. The worker then logs that it is not a standby, unless its client differs.
+func hungLeaderIsReplaced(c *cell) {
+	const (
+		// The first failed check can begin at once, and the checks of a blocked event loop fail only by their timeout.
+		minCheckTime = (sdk.DefaultHealthFailures - 1) * sdk.DefaultHealthInterval
+		maxCheckTime = sdk.DefaultHealthFailures * (sdk.DefaultHealthInterval + sdk.DefaultHealthTimeout)
+	)
+	rival, worker := c.startQueued("lead", "unhealthy", 0)
+	successor := c.startSuccessor("lead", 2)
+	hung := worker.expect(working, rival.signal(syscall.SIGTERM), atOnce)
+	next := successor.expect(working, hung.at, maxCheckTime+lockDelay+atOnce)
+	pause := next.at.Sub(hung.at)
+	c.Logf("the next leader works after %.1f s", pause.Seconds())
+	if earliest := minCheckTime + lockDelay - time.Second; pause < earliest {
+		c.Errorf("the next leader works after %v, want at least %v for the checks and the lock delay", pause, earliest)
+	}
+	election, err := c.operator.ShowElection(c.Context(), name)
+	must(c.T, err)
+	if election.Last == nil || !election.Last.Unhealthy {
+		c.Errorf("the hung leader's term ended as %+v, want an unhealthy resignation", election.Last)
+	}
+	if !c.differs {
+		worker.expect("has not returned.*is not a standby", hung.at, pause+atOnce)
+	}
 }
 
 func errorOfHolder(c *cell) {

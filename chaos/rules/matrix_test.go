@@ -32,6 +32,8 @@ var (
 // matrix has the slow rows first.
 var matrix = []row{
 	{name: "7-leader-hangs", run: leaderHangs, differs: hasEventLoop},
+	{name: "7-hung-leader-is-replaced", run: hungLeaderIsReplaced,
+		differs: because("the command kills work that ignores its loss", command)},
 	{name: "6-waiter-hangs", run: waiterHangs("lock"), omits: hasNoLoop},
 	{name: "6-candidate-hangs", run: waiterHangs("lead"), omits: hasNoLoop},
 	{name: "3-next-leader-after-outage", run: nextLeaderAfterOutage},

@@ -66,18 +66,19 @@ func newToolbox(t *testing.T) *toolbox {
 	}
 	b.binary, err = cluster.Build(t.Context(), b.dir)
 	must(t, err)
-	b.goWorker = b.goProgram("worker", b.path("chaos/rules/testdata/worker.go"))
+	b.goWorker = b.goProgram("worker", ".", b.path("chaos/rules/testdata/worker.go"))
 	b.writeGuideLeaders(t)
 	return b
 }
 
 func (b *toolbox) path(name string) string { return filepath.Join(b.root, name) }
 
-func (b *toolbox) goProgram(name, source string) func() (string, error) {
+// goProgram returns a function that builds a source file with the dependencies of a module.
+func (b *toolbox) goProgram(name, module, source string) func() (string, error) {
 	testcache.Disable()
 	return sync.OnceValues(func() (string, error) {
 		program := filepath.Join(b.dir, name)
-		if out, err := exec.Command("go", "build", "-C", b.root, "-o", program, source).CombinedOutput(); err != nil {
+		if out, err := exec.Command("go", "build", "-C", b.path(module), "-o", program, source).CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build %s: %w\n%s", source, err, out)
 		}
 		return program, nil
@@ -109,7 +110,7 @@ func (b *toolbox) writeGuideLeaders(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(b.dir, "node_modules"), 0o700))
 	must(t, os.Symlink(b.path("clients/node"), filepath.Join(b.dir, "node_modules", "conch-client")))
 
-	b.goGuide = b.goProgram("leader", write("leader.go", example("docs/go-client.md", "SIGTERM")))
+	b.goGuide = b.goProgram("leader", "examples", write("leader.go", example("docs/go-client.md", "SIGTERM")))
 	b.guides = map[client][]string{
 		command: {b.binary, "elect", name, "--", "sh", "-c", shellWork["steps"]},
 		java:    javaCommand,
@@ -135,6 +136,11 @@ func (b *toolbox) workerCommand(t *testing.T, c client, call, work string, waitS
 		program = b.conchCommand(call, name)
 		if waitSeconds > 0 {
 			program = append(program, fmt.Sprintf("--wait=%ds", waitSeconds))
+		}
+		if work == "unhealthy" {
+			marker := filepath.Join(t.TempDir(), "worked")
+			return append(program, "--health-cmd=test ! -e '"+marker+"'", "--",
+				"sh", "-c", `trap '' TERM; touch "$0"; `+shellWork["hang"], marker)
 		}
 		return append(program, "--", "sh", "-c", shellWork[work])
 	case golang:

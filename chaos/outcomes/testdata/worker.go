@@ -6,7 +6,7 @@
 //	WORK_MACHINE    the number of this machine
 //	WORK_PERIOD     the job's period in seconds, or 0 to lead an election
 //	WORK_ATTEMPTS   the job's attempts in each period
-//	WORK_GUARD      if set, guard against hangs: with this time limit in seconds, or in Go with a health check
+//	WORK_GUARD      if set, guard against hangs: a job with this time limit in seconds, and a leader with a health check
 //	WORK_DATABASE   if set, each unit of work first inserts a row into this database (only in Go)
 //
 // A worker prints only the errors that its library returns.

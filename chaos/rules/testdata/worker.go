@@ -21,6 +21,9 @@
 //	child   run the script in the variable CHILD, and send it SIGTERM after a loss or cancellation
 //	nested  print "outer", and do brief work under the lock "inner"
 //
+// With lead, WORK can also be unhealthy. That is hang with a health check, which has the default settings and fails once the work has
+// printed "working".
+//
 // After the call, a worker prints "ended" with the outcome: done, lost, not-granted or error. It then keeps its client open. For each
 // line of input, it repeats the lock call with a timeout of 2 s. If a worker has an event loop, SIGUSR2 blocks the loop for the time in
 // the variable BLOCK_SECONDS.
@@ -35,6 +38,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -45,6 +49,8 @@ type worker struct {
 	client *sdk.Client
 	kind   string
 }
+
+var hasWorked atomic.Bool
 
 func main() {
 	call := os.Args[1]
@@ -78,13 +84,26 @@ func main() {
 		}
 		return
 	case "lead":
-		report(client.Lead(context.Background(), "billing/outbox", w.work))
+		w.lead()
 	default:
 		w.lock(context.Background(), wait)
 	}
 	for input.Scan() {
 		w.lock(context.Background(), 2*time.Second)
 	}
+}
+
+func (w worker) lead() {
+	var options []sdk.CampaignOption
+	if w.kind == "unhealthy" {
+		options = append(options, sdk.WithHealthCheck(sdk.HealthCheck{Check: func(context.Context) error {
+			if hasWorked.Load() {
+				return errors.New("the work hangs")
+			}
+			return nil
+		}}))
+	}
+	report(w.client.Lead(context.Background(), "billing/outbox", w.work, options...))
 }
 
 func (w worker) lock(ctx context.Context, wait time.Duration) {
@@ -107,12 +126,13 @@ func (w worker) work(ctx context.Context, _ sdk.Token) error {
 		return child.Run()
 	}
 	fmt.Println("working")
+	hasWorked.Store(true)
 	switch w.kind {
 	case "fail":
 		return errors.New("the work fails")
 	case "exit":
 		os.Exit(3)
-	case "hang":
+	case "hang", "unhealthy":
 		time.Sleep(time.Hour)
 	}
 	for w.kind == "steps" {
