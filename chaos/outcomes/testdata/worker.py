@@ -20,8 +20,6 @@ def check_health() -> None:
     with connect(timeout=5) as resource, resource.makefile() as responses:
         resource.sendall(f"check {os.environ['WORK_MACHINE']} 0\n".encode())
         response = responses.readline().strip()
-        if response == "hang":
-            responses.readline()  # until the socket's timeout
         if response != "done":
             raise OSError(response)
 
