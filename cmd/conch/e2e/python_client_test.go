@@ -58,7 +58,8 @@ func TestPythonClientMeetsItsDeadlines(t *testing.T) {
 func TestPythonClientWorksWithFrameworks(t *testing.T) {
 	tier.Require(t, tier.Frameworks, "installs the frameworks from PyPI")
 	testenv.RequireIdle(t, "some tests have short TTLs")
-	python := installFromPyPI(t, "pytest", "apscheduler", "celery", "fastapi", "gunicorn", "uvicorn", "gevent", "eventlet")
+	programs.Require(t, "redis-server") // It is the broker of the recipe for Celery.
+	python := installFromPyPI(t, "pytest", "apscheduler", "celery", "fastapi", "gunicorn", "redis", "uvicorn", "gevent", "eventlet")
 	runPytest(t, python, "full", "--ignore=tests/test_runtimes.py") // TestPythonClientWorksUnderEveryDocumentedRuntime runs that file.
 }
 

@@ -44,7 +44,7 @@ func runPatchedClientSuite(t *testing.T, python string, runtimes ...string) {
 // pypiVersions pins the packages that the tests install.
 var pypiVersions = map[string]string{
 	"apscheduler": "3.11.4", "celery": "5.7.0", "eventlet": "0.41.4", "fastapi": "0.173.0", "gevent": "26.9.0", "gunicorn": "27.0.1",
-	"pytest": "9.2.0", "uvicorn": "1.0.0",
+	"pytest": "9.2.0", "redis": "8.2.1", "uvicorn": "1.0.0",
 }
 
 // installFromPyPI returns a Python interpreter that has some of the packages in pypiVersions.
