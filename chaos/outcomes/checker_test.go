@@ -144,6 +144,9 @@ func (o outcome) signalDue() time.Time {
 	if o.fault == crashes { // The cluster learns of a crash when the session expires.
 		delay += sdk.DefaultTTL
 	}
+	if o.isGuardedBy(healthCheck) && (o.client == node || o.client == java) {
+		delay += sdk.DefaultLockDelay // The cancelled function throws, so the client resigns only after the lock delay.
+	}
 	due := []time.Time{o.end.Add(-minSignalTime)}
 	for shard := range o.shardCount() {
 		if failures := o.during(failed).inShard(shard); len(failures) >= count {
