@@ -344,8 +344,9 @@ func seedRequests() []*api.Request {
 		{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 1 << 30, HistoryAgeMs: 1000, HistoryRevisions: 10}}},
 		{Op: &api.Request_ChangeMember{ChangeMember: &api.ChangeMemberRequest{Change: 1, Node: "n4", Peer: "127.0.0.1:1"}}},
 		{Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: 2, Limit: 3}}},
+		{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: []byte("a process's own."), TtlMs: 10_000}}},
+		{Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Session: 2, Nonce: []byte("a process's own.")}}},
 		{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: 1, Reason: "r"}}},
-		{Op: &api.Request_ReportDeath{ReportDeath: &api.ReportDeathRequest{Session: 1, Nonce: make([]byte, 16)}}},
 		{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: 1}}},
 	}
 }

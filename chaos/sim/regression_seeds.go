@@ -85,6 +85,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"1799429828402 clients=2 length=4.06s links=distant faults=0,1,4",
 			"the simulation's own: a second fault on a slow disk set the longest time of a sync below the shortest"},
 		{"1799524274393", "after four pauses, a leader counted 100 ms for a jump of its clock, and a session expired 24 ms early"},
-		{"737", "the simulation's own: a session whose close was lost outlived the faults, and a large write waited for it"},
+		{"737 links=distant",
+			"the simulation's own: a session whose close was lost outlived the faults, and a large write waited for it"},
 	}
 }
