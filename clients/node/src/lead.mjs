@@ -114,5 +114,9 @@ export async function runLead(core, name, rest) {
       waitingSince = Math.min(waitingSince, now());
     }
   };
-  return core.call(checked.signal, (signal) => campaign(signal).finally(() => checked.health?.stop()));
+  return core.call(checked.signal, (signal) => {
+    const stopChecks = () => checked.health?.stop();
+    const unsubscribe = onAbort(core.signal, stopChecks); // their timers would keep a process with a hung function alive
+    return campaign(signal).finally(stopChecks).finally(unsubscribe);
+  });
 }

@@ -38,7 +38,7 @@ describe("a candidate", { concurrency: true }, () => {
     const { node, lead } = await start(t, { campaign: () => ({ position: 1 }) });
     let isHealthy = true;
     const leading = lead({ healthFailures: long, healthCheck: () => isHealthy }, () => "led");
-    await until(() => node.sent("openSession").length);
+    await until(() => node.sent("campaign").length);
     isHealthy = false;
     await until(() => node.sent("cancelClaim").length);
     node.handlers.campaign = grant;
@@ -111,6 +111,19 @@ describe("a leader", { concurrency: true }, () => {
     await assert.rejects(leading, { name: "AbortError" });
     await client.get("key");
     assert.deepEqual(node.sent("resign", "closeSession"), []);
+  });
+
+  test("whose function hangs is no longer checked once its client closes", async (t) => {
+    const { client, lead } = await start(t);
+    const hang = Promise.withResolvers();
+    let [leads, checkSignal] = [false];
+    const healthCheck = (signal) => (leads ? ((checkSignal = signal), hang.promise) : true);
+    const leading = lead({ healthCheck }, () => (leads ||= hang.promise)).catch(() => {});
+    await until(() => checkSignal);
+    const closing = client.close();
+    await until(() => checkSignal.aborted);
+    hang.resolve();
+    await Promise.all([leading, closing]);
   });
 
   test("whose function hangs resigns after the lock delay, and gets an error in the log", async (t) => {

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import conch
 import pytest
 from conch._clock import _now
+from conch._health import _CheckCall
 from support import TIMEOUT, async_until, cli, end_lock_delays, raises, rpc, until
 from test_rules import in_engine
 
@@ -209,6 +210,15 @@ def test_a_candidate_whose_loop_hangs_leaves_the_queue(name):
                 block_until_unhealthy(client)
                 until(lambda: not election(name).get("candidates"))
             assert await leading == "led"
+
+    asyncio.run(main())
+
+
+def test_a_check_that_awaits_nothing_needs_one_turn_of_the_loop():
+    async def main():
+        call = _CheckCall(lambda: True, 5, lambda: None)
+        call.start_task()
+        assert (call.is_done, call.failure) == (True, None)
 
     asyncio.run(main())
 

@@ -106,6 +106,7 @@ func (p *cellProbe) validArguments(cmd *cobra.Command) []string {
 		"once":             "x --every 1h -- true",
 		"once run":         "x -- true",
 		"elect":            "x -- true",
+		"supervise":        "-- true",
 	}[path]
 	if !ok {
 		_, rest, _ = strings.Cut(cmd.Example, "conch "+path)
@@ -158,6 +159,9 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesFlagsAndVariablesToJobEnvironment
 				ok = got.code == 0
 				wantOutcome = "exit code 0"
+			case app.CommandPath(cmd) == "supervise": // it connects for a session; see TestSupervisorHandsOverOnlyAfterAllWorkHasEnded
+				ok = got.code == 0 && len(cells) == 0
+				wantOutcome = "exit code 0 and no connection"
 			case s == app.ScopeCell:
 				ok = only("team") || (len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`))
 				wantOutcome = `only the cell team, or no connection, exit code 1 and 'no data of cell "team"' in stderr`

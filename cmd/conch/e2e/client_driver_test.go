@@ -67,6 +67,9 @@ type claimInfo struct {
 // lossReport matches a line in which a client reports a lost lock or leadership.
 var lossReport = regexp.MustCompile(`(?i)\blost\b`)
 
+// jobFailureReport matches the lines in which a client reports the failure that a case has asked of a job, and the frames of its stack.
+var jobFailureReport = regexp.MustCompile(`the job fails|^\s+at `)
+
 // driverStderr collects the standard error of a driver.
 type driverStderr struct {
 	mu   sync.Mutex
@@ -80,14 +83,14 @@ func (e *driverStderr) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// split returns the lines that report a loss, and the other lines.
+// split returns the lines that report a loss, and the unexpected lines.
 func (e *driverStderr) split() (losses, others string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for line := range strings.Lines(string(e.text)) {
 		if lossReport.MatchString(line) {
 			losses += line
-		} else {
+		} else if !jobFailureReport.MatchString(line) {
 			others += line
 		}
 	}

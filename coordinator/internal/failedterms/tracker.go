@@ -30,6 +30,8 @@ const (
 	minFailures = 4
 	// healthyTerm is how long a term must last to clear the failures before it.
 	healthyTerm = time.Minute
+	// maxHealthyTerm limits that time after a leader whose health check took long to fail.
+	maxHealthyTerm = 10 * time.Minute
 	// minOutage is how long the cluster time must have stood still during a term for the outage to explain the term's expiry.
 	minOutage = time.Second
 	// maxAge ends the failures of an election that has been abandoned.
@@ -50,6 +52,8 @@ type Election struct {
 
 	failedAt    int64 // when the latest failed term ended
 	leaderSince int64 // when the current term began; 0 without a leader
+	// clearingTerm is how long the next term must last to clear the failures.
+	clearingTerm time.Duration
 
 	crashes       int         // the failures that were crashes
 	newestAtCrash sessions.ID // the newest session of the cell at the first crash
@@ -67,7 +71,7 @@ type Cell struct {
 }
 
 func (e *Election) isCleared(now int64) bool {
-	return (e.leaderSince != 0 && now-e.leaderSince >= healthyTerm.Milliseconds()) || now-e.failedAt >= maxAge.Milliseconds()
+	return (e.leaderSince != 0 && now-e.leaderSince >= e.clearingTerm.Milliseconds()) || now-e.failedAt >= maxAge.Milliseconds()
 }
 
 // Tracker counts the failed terms of a cell's elections. The zero value is ready for use. The cell's event loop owns it.
@@ -153,6 +157,10 @@ func (t *Tracker) countIfFailed(change *store.Event, term locks.Tenure, cell Cel
 	}
 	e.Failures++
 	e.Cause, e.Host, e.failedAt = cause, before.Leader.Labels.Map()["host"], change.Millis
+	e.clearingTerm = healthyTerm
+	if lasted := time.Duration(change.Millis-before.Leader.Since) * time.Millisecond; cause == UnhealthyCause {
+		e.clearingTerm = min(max(healthyTerm, 2*lasted), maxHealthyTerm) // The usual check fails only after a minute without progress.
+	}
 	if cause == crashCause {
 		e.crashes++
 		e.newestAtCrash = cmp.Or(e.newestAtCrash, cell.NewestSession)

@@ -91,6 +91,10 @@ func TestElectionIsFailingFromFourthFailureUntilSuccessOrLongTerm(t *testing.T) 
 		"fail fail fail fail 23h":                      4,
 		"fail fail fail fail 24h":                      0,
 
+		strings.Repeat("lead 64s unhealthy ", 4) + "lead 100s": 4,
+		strings.Repeat("lead 64s unhealthy ", 4) + "lead 128s": 0,
+		strings.Repeat("lead 1h unhealthy ", 9):                0,
+
 		strings.Repeat("lead 10s crash ", replicas):                         0, // a deploy
 		strings.Repeat("lead 10s crash ", replicas) + "restarted 10s crash": replicas + 1,
 		strings.Repeat("restarted 10s crash ", 3):                           0,
