@@ -132,6 +132,9 @@ func shortenFailure(f *Failure) *Failure {
 // shortenNotes returns the parts of the notes that monitoring reads.
 func shortenNotes(n notes) notes {
 	short := notes{Overdue: n.Overdue, Listed: n.Listed, NeedsStandby: n.NeedsStandby, IsInCrontab: n.IsInCrontab}
+	if jobs := n.Succession.WaitsFor; len(jobs) > 0 {
+		short.Succession.WaitsFor = []string{clonePrefix(strings.Join(jobs, ", "), maxPositionBytes)}
+	}
 	if n.Skipped != nil {
 		short.Skipped = &skip{Due: n.Skipped.Due}
 	}
@@ -267,6 +270,9 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 			absence += " since"
 		}
 		problems = append(problems, absence)
+		if wait := s.describeWait(); wait != "" {
+			problems = append(problems, wait)
+		}
 	}
 	if due := s.SkippedDue(now); !due.IsZero() {
 		problems = append(problems, "skipped its run of "+formatDue(due)+", because it had already run under another schedule")

@@ -45,8 +45,9 @@
 //     replica is the holder.
 //  2. The holder starts no run before its due time on the cluster's clock. It runs a due time from before its term only if the job's
 //     record shows that the job was installed for it (term.go).
-//  3. After a takeover or an edit, the holder declares the new names, and then deletes the vanished records under their jobs' locks.
-//     Until then, a job that has never run waits (sweeper.go).
+//  3. After a takeover or an edit, the holder pairs the new names with the vanished records (pairing.go), and declares them. It then
+//     deletes each vanished record under its job's lock, and passes its history to a unique match (sweeper.go). A new job waits only
+//     for its own matches.
 //  4. A line that uses flock waits for the runs of earlier holders that may hold its file on another machine (flockwait.go).
 //
 // # Requests

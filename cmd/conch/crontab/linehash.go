@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/crypto/argon2"
+
+	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
 // A line may contain a secret, and everybody who may read the job's keys sees its hash. The hash is therefore so short that one wrong guess
@@ -34,6 +36,21 @@ func crontabText(jobs []Job) string {
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")
+}
+
+// hashesOf returns the hashes by which a later holder recognizes a line of a named crontab. They are zero for any other line.
+func hashesOf(job *Job) jobrecord.Line {
+	if job.Crontab == "" {
+		return jobrecord.Line{}
+	}
+	hash := func(words ...string) string {
+		return hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Schedule.Cron(), words))
+	}
+	files := job.FlockFiles()
+	for i, file := range files {
+		files[i] = hashLine(job.Crontab, file)
+	}
+	return jobrecord.Line{Text: hash(job.Command, job.Input), Program: hash(programOf(job.Command)), Flock: strings.Join(files, " ")}
 }
 
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.

@@ -38,10 +38,18 @@ type Hold interface {
 	Err() error
 	// ListJobs returns the mod revision of each record directly under the crontab's name, by job, and the time on the cluster's clock.
 	ListJobs(ctx context.Context) (revisions map[string]uint64, cluster time.Time, err error)
-	// Remove deletes a record under its job's lock. It returns false if that lock is held, or the record has another mod revision.
-	Remove(ctx context.Context, job string, modRevision uint64) (bool, error)
+	// Remove deletes a record under its job's lock, and in the same step writes the record of heir, which may be nil. It returns false
+	// if that lock is held, or one of the records has another mod revision.
+	Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error)
 	// Release lets the next replica take over. It must also be called after a loss.
 	Release()
+}
+
+// Heir is the new record of a job that continues the history of a removed job.
+type Heir struct {
+	Job         string
+	Record      []byte
+	ModRevision uint64 // of the record that it replaces
 }
 
 // SessionLocker implements [Locker]. Each Acquire has its own connection, and so picks up a rotated credential.
@@ -137,7 +145,7 @@ func (h *sessionHold) ListJobs(ctx context.Context) (revisions map[string]uint64
 	return revisions, cluster, nil
 }
 
-func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64) (bool, error) {
+func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.conn.Timeout)
 	defer cancel()
 	session, key := h.lock.Session(), once.Key(job)
@@ -149,12 +157,17 @@ func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64
 		return false, err
 	}
 	defer lock.Unlock(ctx) // After an error, the release continues in the background.
-	result, err := session.Txn(ctx, sdk.Txn{
+	txn := sdk.Txn{
 		If: []sdk.Compare{
 			sdk.LockHeld(h.lock.Name(), h.lock.Token()), sdk.LockHeld(job, lock.Token()), sdk.ModRevisionIs(key, sdk.Equal, modRevision),
 		},
 		Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
-	})
+	}
+	if heir != nil {
+		put := run.PutIfUnchanged(once.Key(heir.Job), heir.Record, heir.ModRevision)
+		txn.If, txn.Then = append(txn.If, put.If...), append(txn.Then, put.Then...)
+	}
+	result, err := session.Txn(ctx, txn)
 	return result.Succeeded, err
 }
 

@@ -109,9 +109,12 @@ func (h *fakeHold) ListJobs(context.Context) (revisions map[string]uint64, clust
 	return revisions, cluster, err
 }
 
-func (h *fakeHold) Remove(_ context.Context, job string, modRevision uint64) (isRemoved bool, err error) {
+func (h *fakeHold) Remove(_ context.Context, job string, modRevision uint64, heir *Heir) (isRemoved bool, err error) {
 	err = h.roundTrip(func() error {
-		isRemoved = h.holders[job] == 0 && h.revision[job] == modRevision
+		isRemoved = h.holders[job] == 0 && h.revision[job] == modRevision && (heir == nil || h.revision[heir.Job] == heir.ModRevision)
+		if isRemoved && heir != nil {
+			h.put(heir.Job, heir.Record)
+		}
 		if isRemoved {
 			delete(h.records, job)
 			delete(h.parsed, job)
@@ -122,10 +125,11 @@ func (h *fakeHold) Remove(_ context.Context, job string, modRevision uint64) (is
 	return isRemoved, err
 }
 
-// Two versions of a line. The edit renames its job.
+// Three versions of a line. Each edit renames its job. The last one has no pair, because its schedule differs too.
 const (
-	oldLine = "10 * * * * 1s 0 old\n"
-	newLine = "10 * * * * 1s 0 new\n"
+	oldLine   = "10 * * * * 1s 0 work old\n"
+	newLine   = "10 * * * * 1s 0 work new\n"
+	movedLine = "50 * * * * 1s 0 moved\n"
 )
 
 func TestHandoverAfterDueTimeRepeatsNoEditedLine(t *testing.T) {
@@ -138,7 +142,7 @@ func TestHandoverAfterDueTimeRepeatsNoEditedLine(t *testing.T) {
 			c.advanceTo(handover)
 			old.signal(syscall.SIGTERM)
 			c.advanceTo("1h11m")
-			c.expectRuns("1s 0 old in 10m..10m22s", "1s 0 new in 1h10m..1h10m22s")
+			c.expectRuns("1s 0 work old in 10m..10m22s", "1s 0 work new in 1h10m..1h10m22s")
 			c.expectRecords(newLine)
 		})
 	}
@@ -152,7 +156,7 @@ func TestHolderWhoseClockLeadsLeavesDueTimeToItsSuccessor(t *testing.T) {
 		c.advanceTo("10m10s")
 		old.signal(syscall.SIGTERM)
 		c.advanceTo("30m")
-		c.expectRuns("1s 0 new in 10m20s..10m22s")
+		c.expectRuns("1s 0 work new in 10m20s..10m22s")
 	})
 }
 
@@ -162,21 +166,21 @@ func TestHolderWhoseClockLagsLeavesEarlierDueTimeToItsPredecessor(t *testing.T) 
 		c.set(func() { c.lag = -20 * time.Second })
 		c.startReplica("new", newLine, 0)
 		c.advanceTo("1h11m")
-		c.expectRuns("1s 0 new in 1h10m..1h10m2s")
+		c.expectRuns("1s 0 work new in 1h10m..1h10m2s")
 	})
 }
 
-func TestTakeoverCatchesUpUnchangedLineAndMailsEditedLine(t *testing.T) {
+func TestTakeoverCatchesUpUnchangedLineAndMailsReplacedLine(t *testing.T) {
 	simulateNamed(t, func(c *fakeCluster) {
 		const kept = "MAILTO=ops\n10 * * * * 1s 0 kept\n"
 		old := c.startReplica("old", kept+oldLine, 0)
 		c.advanceTo("9m")
 		old.kill()
 		c.advanceTo("12m")
-		c.startReplica("new", kept+newLine, 0)
+		c.startReplica("new", kept+movedLine, 0)
 		c.expectMails("30m", "ops: an edited or removed line has left out a run\n"+c.nameOf(oldLine)+": no run for")
 		c.expectRuns("1s 0 kept in 12m..12m2s")
-		c.expectRecords(kept + newLine)
+		c.expectRecords(kept + movedLine)
 	})
 }
 
@@ -186,21 +190,21 @@ func TestEditAppliesToNextDueTimeWithoutMail(t *testing.T) {
 		c.advanceTo("9m30s")
 		c.set(func() { r.jobs, c.latency = c.jobsOf("MAILTO=ops\n"+newLine), time.Millisecond })
 		c.expectMails("30m")
-		c.expectRuns("1s 0 new in 10m..10m3s")
+		c.expectRuns("1s 0 work new in 10m..10m3s")
 		r.expectLog("will be reported as late", 0)
-		r.expectLog("removed with its history", 1)
+		r.expectLog("continues the history", 1)
 	})
 }
 
 func TestEditedLineWaitsForItsOldRunWhileOtherLinesRun(t *testing.T) {
 	simulateNamed(t, func(c *fakeCluster) {
 		const other = "9,11 * * * * 1s 0 other\n"
-		old := c.startReplica("old", "8,10 * * * * 5m 0 old\n"+other, 0)
-		c.startReplica("new", "8,10 * * * * 5m 0 new\n"+other, 0)
+		old := c.startReplica("old", "8,10 * * * * 5m 0 work old\n"+other, 0)
+		c.startReplica("new", "8,10 * * * * 5m 0 work new\n"+other, 0)
 		c.advanceTo("9m30s")
 		old.signal(syscall.SIGTERM)
 		c.advanceTo("30m")
-		c.expectRuns("5m 0 old in 8m..8m1s", "1s 0 other in 9m..9m1s", "1s 0 other in 11m..11m1s", "5m 0 new in 13m..13m5s")
+		c.expectRuns("5m 0 work old in 8m..8m1s", "1s 0 other in 9m..9m1s", "1s 0 other in 11m..11m1s", "5m 0 work new in 13m..13m5s")
 	})
 }
 
@@ -212,7 +216,7 @@ func TestRollbackRepeatsNoDueTime(t *testing.T) {
 		c.advanceTo("10m30s")
 		r.reload(oldLine)
 		c.advanceTo("1h11m")
-		c.expectRuns("1s 0 new in 10m..10m1s", "1s 0 old in 1h10m..1h10m1s")
+		c.expectRuns("1s 0 work new in 10m..10m1s", "1s 0 work old in 1h10m..1h10m1s")
 	})
 }
 
@@ -224,7 +228,7 @@ func TestEditedLineInheritsPause(t *testing.T) {
 		c.edit(c.nameOf(oldLine), func(r *once.Record) { jobrecord.StartPause(r, time.Now(), time.Hour, "ann", "migration") })
 		r.reload(newLine + other)
 		c.advanceTo("1h11m")
-		c.expectRuns("1s 0 other in 20m..20m1s", "1s 0 new in 1h10m..1h10m1s")
+		c.expectRuns("1s 0 other in 20m..20m1s", "1s 0 work new in 1h10m..1h10m1s")
 		r.expectLog("may be an edit of the paused job", 1)
 	})
 }
@@ -235,7 +239,7 @@ func TestHolderDeletesOnlyRecordsOfItsCrontab(t *testing.T) {
 		c.edit("shop/web/foreign", func(r *once.Record) { jobrecord.Declare(r, c.jobsOf(foreign)[0].Schedule, time.Now()) })
 		c.startReplica("web", oldLine, 0)
 		c.advanceTo("11m")
-		c.expectRuns("1s 0 old in 10m..10m1s")
+		c.expectRuns("1s 0 work old in 10m..10m1s")
 		c.expectRecords(oldLine + foreign)
 	})
 }
@@ -258,7 +262,7 @@ func TestOnlyLinesThatShareFlockFileWaitForRunOfPreviousHolder(t *testing.T) {
 				endTerm(first)
 				c.advanceTo("30m")
 				c.expectRuns(dump+" in 10m..10m1s", other+" in 13m..13m1s", load+" in 15m..15m4s")
-				second.expectLog("may still use the line's flock file", 1)
+				second.expectLog("may use the line's flock file", 1)
 			})
 		})
 	}

@@ -25,12 +25,19 @@ type sweeper struct {
 	term      *term
 	foreign   map[string]uint64 // the mod revisions at which records were found to belong to somebody else, by job
 	reported  string            // the failure that was logged last
+
+	// The result of plan.
+	planned    *version
+	undeclared []*newJob
+	heirs      map[string]*Job // by vanished job
 }
 
 // vanishedJob is a vanished record.
 type vanishedJob struct {
 	Snapshot
 	name      string
+	matches   int   // the number of new jobs that may be edits of its line
+	heir      *Heir // nil unless its removal passes its history on
 	isRemoved bool
 }
 
@@ -77,10 +84,13 @@ func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 		return false, err
 	}
 	since := w.term.since(v, cluster)
-	var newJobs []*Job
+	var kept []*Job
+	var added []*newJob
 	for i := range v.jobs {
-		if revisions[v.jobs[i].Name] == 0 && !v.isSettled.Load() { // Later, the job's worker declares it again after conch jobs rm.
-			newJobs = append(newJobs, &v.jobs[i])
+		if job := &v.jobs[i]; revisions[job.Name] != 0 {
+			kept = append(kept, job)
+		} else {
+			added = append(added, &newJob{Job: job})
 		}
 		delete(revisions, v.jobs[i].Name)
 	}
@@ -88,21 +98,75 @@ func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// 2. Declare the new names, while the records with the pauses still exist.
-	paused := longestPaused(vanished, cluster)
-	if err := forEach(newJobs, func(job *Job) error { return w.declare(job, since, paused) }); err != nil {
+	w.term.earlier.addVanished(vanished)
+	// 2. Pair and declare the new names, while the vanished records still exist. Later, a job's worker declares it after conch jobs rm.
+	if w.planned != v {
+		if err := w.plan(kept, added, vanished, cluster); err != nil {
+			return false, err
+		}
+		w.planned = v
+	}
+	if err := forEach(w.undeclared, func(job *newJob) error { return w.declare(job, since) }); err != nil {
 		return false, err
 	}
-	// 3. Delete the vanished records whose runs have ended.
-	err = forEach(vanished, func(job *vanishedJob) error { return w.remove(job, v) })
-	// 4. Let the jobs start that have never run.
-	isDone = !slices.ContainsFunc(vanished, func(job *vanishedJob) bool { return !job.isRemoved })
-	if isDone {
-		v.isSettled.Store(true)
-		w.term.earlier.noteSwept()
-	}
+	w.undeclared = nil
+	// 3. Delete the vanished records whose runs have ended, and pass their histories on.
+	err = forEach(vanished, func(job *vanishedJob) error { return w.remove(job, v, since) })
 	w.announceRemovals(vanished, v, since)
-	return isDone, err
+	if err != nil {
+		return false, err
+	}
+	// 4. Let the new jobs start, unless they wait for one of the remaining records.
+	remaining := map[string]bool{}
+	for _, job := range vanished {
+		if !job.isRemoved {
+			remaining[job.name] = true
+		}
+	}
+	v.vanished.Store(&remaining)
+	return len(remaining) == 0, nil
+}
+
+// plan pairs the new names of a version with the vanished records. A record takes no part if an earlier edit has already found its heir.
+func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cluster time.Time) error {
+	var mu sync.Mutex
+	heirs := map[string]*Job{}
+	if len(vanished) == 0 {
+		kept = nil
+	}
+	err := forEach(kept, func(job *Job) error {
+		found, err := w.term.hold.Read(w.term.ctx, job.Name)
+		mu.Lock()
+		defer mu.Unlock()
+		heirs[jobrecord.SuccessionOf(&found.Record).TakesOver] = job
+		return ignoreInvalid(found, err)
+	})
+	if err != nil {
+		return err
+	}
+	for _, old := range vanished { // If a vanished heir has a match, that match becomes the heir.
+		if name := jobrecord.SuccessionOf(&old.Record).TakesOver; heirs[name] == nil {
+			heirs[name] = nil
+		}
+	}
+	for _, job := range added {
+		job.line = hashesOf(job.Job)
+	}
+	hasHeir := func(old *vanishedJob) bool { _, ok := heirs[old.name]; return ok }
+	pair(added, slices.DeleteFunc(slices.Clone(vanished), hasHeir), cluster)
+	for _, job := range added {
+		heirs[job.succession().TakesOver] = job.Job
+	}
+	w.undeclared, w.heirs = added, heirs
+	return nil
+}
+
+// ignoreInvalid returns the error of a read, unless the key merely holds no valid record. That stops only the key's own job.
+func ignoreInvalid(found Snapshot, err error) error {
+	if found.ModRevision != 0 {
+		return nil
+	}
+	return err
 }
 
 // readVanished returns those of the given records that this crontab has declared.
@@ -118,10 +182,7 @@ func (w *sweeper) readVanished(revisions map[string]uint64) ([]*vanishedJob, err
 	}
 	err := forEach(jobs, func(job *vanishedJob) (err error) {
 		job.Snapshot, err = w.term.hold.Read(w.term.ctx, job.name)
-		if job.ModRevision != 0 { // A key that holds no valid record has no mark.
-			return nil
-		}
-		return err
+		return ignoreInvalid(job.Snapshot, err)
 	})
 	if err != nil {
 		return nil, err
@@ -135,47 +196,61 @@ func (w *sweeper) readVanished(revisions map[string]uint64) ([]*vanishedJob, err
 	}), nil
 }
 
-// longestPaused returns the paused job whose pause ends last, or nil.
-func longestPaused(jobs []*vanishedJob, cluster time.Time) (paused *vanishedJob) {
-	for _, job := range jobs {
-		if job.Record.Paused(cluster) && (paused == nil || job.Record.Pause.Until.After(paused.Record.Pause.Until)) {
-			paused = job
-		}
-	}
-	return paused
-}
-
-// declare creates the record of a new job, with the pause of a vanished job unless paused is nil.
-func (w *sweeper) declare(job *Job, since time.Time, paused *vanishedJob) error {
+// declare creates the record of a new job, unless an earlier attempt has.
+func (w *sweeper) declare(job *newJob, since time.Time) error {
 	var r once.Record
 	jobrecord.Declare(&r, job.Schedule, since)
-	jobrecord.SetInCrontab(&r, true)
-	if paused != nil {
-		p := paused.Record.Pause
+	jobrecord.SetLine(&r, job.line)
+	jobrecord.SetSuccession(&r, job.succession())
+	if job.pausedBy != nil {
+		p := job.pausedBy.Record.Pause
 		r.Pause = &once.Pause{From: p.From, Until: p.Until, User: p.User, Reason: p.Reason}
 	}
 	value, err := r.Encode()
 	if err != nil {
 		return err
 	}
-	switch isWritten, err := w.term.hold.Write(w.term.ctx, job.Name, value, 0); {
-	case isRejection(err) && paused == nil: // The deletions may free the quota. If they do not, the job's worker reports the error.
-	case err != nil:
-		return err
-	case isWritten && paused != nil:
-		w.scheduler.Warn("%s: %s, because %s may be an edit of the paused job %s", report.Escape(job.Name),
-			w.scheduler.Messages.DescribePause(r.Pause), job.Position(), report.Escape(paused.name))
+	isWritten, err := w.term.hold.Write(w.term.ctx, job.Name, value, 0)
+	if isRejection(err) && job.pausedBy == nil { // The deletions may free the quota. If they do not, the job's worker reports the error.
+		return nil
 	}
-	return nil
+	s, name := w.scheduler, report.Escape(job.Name)
+	if isWritten && job.matches != nil && !job.isUniquePair() {
+		s.Warn("%s: starts without a history, and after the runs of %s, because the edit of %s has several possible pairs",
+			name, report.Escape(strings.Join(job.succession().WaitsFor, ", ")), job.Position())
+	}
+	if isWritten && job.pausedBy != nil {
+		s.Warn("%s: %s, because %s may be an edit of the paused job %s",
+			name, s.Messages.DescribePause(r.Pause), job.Position(), report.Escape(job.pausedBy.name))
+	}
+	return err
 }
 
 // remove deletes a vanished record, unless its job still runs, or an edit has replaced the version meanwhile.
-func (w *sweeper) remove(job *vanishedJob, v *version) (err error) {
+func (w *sweeper) remove(job *vanishedJob, v *version, since time.Time) (err error) {
 	isCalled := w.scheduler.hasCall(func(called *Job) bool { return called.Name == job.name }) // That call may still get the job's lock.
-	if !isCalled && w.term.latest.Load() == v {
-		job.isRemoved, err = w.term.hold.Remove(w.term.ctx, job.name, job.ModRevision)
+	if isCalled || w.term.latest.Load() != v {
+		return nil
+	}
+	if heir := w.heirs[job.name]; heir != nil {
+		job.heir, err = w.bequeath(job, heir, since)
+	}
+	if err == nil {
+		job.isRemoved, err = w.term.hold.Remove(w.term.ctx, job.name, job.ModRevision, job.heir)
 	}
 	return err
+}
+
+// bequeath returns the record with which heir continues a vanished job. It returns nil if heir has a history of its own.
+func (w *sweeper) bequeath(job *vanishedJob, heir *Job, since time.Time) (*Heir, error) {
+	found, err := w.term.hold.Read(w.term.ctx, heir.Name)
+	if err != nil || found.Record.Last() != nil {
+		return nil, ignoreInvalid(found, err)
+	}
+	r := jobrecord.TakeOver(found.Record, job.Record, found.Clock.Now)
+	jobrecord.Declare(&r, heir.Schedule, since)
+	value, err := r.Encode()
+	return &Heir{Job: heir.Name, Record: value, ModRevision: found.ModRevision}, err
 }
 
 // announceRemovals logs the removed jobs, and mails their due times before since that had no run. No record is left to alert about those.
@@ -187,6 +262,10 @@ func (w *sweeper) announceRemovals(jobs []*vanishedJob, v *version, since time.T
 			continue
 		}
 		name := report.Escape(job.name)
+		if job.heir != nil {
+			s.Inform("%s: continues the history of %s, whose line was edited", report.Escape(job.heir.Job), name)
+			continue
+		}
 		s.Inform("%s: removed with its history, because the crontab no longer has its line", name)
 		if summary, ok := jobrecord.Summarize(job.Record); ok && !summary.Paused(since) && summary.AwaitedDue.Before(since) {
 			leftOut = append(leftOut, fmt.Sprintf("%s: no run for %s", name, s.Messages.FormatTime(summary.AwaitedDue)))

@@ -28,8 +28,8 @@ type version struct {
 	loaded time.Time // zero for the first version of a term
 	// firstDue is the due time at whose tick the version was loaded, or zero. The previous version has not seen that due time.
 	firstDue time.Time
-	// isSettled is set once the version's jobs are declared, and no vanished record is left.
-	isSettled atomic.Bool
+	// vanished has the vanished records that the latest sweep has left. It is nil until the version's jobs are declared.
+	vanished atomic.Pointer[map[string]bool]
 }
 
 func (s *Scheduler) startTerm(hold Hold) *term {
@@ -81,9 +81,24 @@ func (t *term) since(v *version, cluster time.Time) time.Time {
 	return since
 }
 
-// holdsBack reports whether a job must not run yet, because it has never run, and may be the new name of a vanished job. t may be nil.
+// holdsBack reports whether a job must not run yet, because it may be the new name of a vanished job, and no sweep has dealt with that.
+// t may be nil.
 func (t *term) holdsBack(r *once.Record) bool {
-	return t != nil && r.Last() == nil && !t.latest.Load().isSettled.Load()
+	return t != nil && t.latest.Load().vanished.Load() == nil && (r.Last() == nil || jobrecord.SuccessionOf(r).WaitsFor != nil)
+}
+
+// updateSuccession removes the jobs that are no longer vanished from those that a new job waits for, and reports whether the record has
+// changed. t may be nil.
+func (t *term) updateSuccession(r *once.Record) bool {
+	s := jobrecord.SuccessionOf(r)
+	if t != nil {
+		vanished := t.latest.Load().vanished.Load()
+		s.WaitsFor = slices.DeleteFunc(slices.Clone(s.WaitsFor), func(job string) bool { return vanished != nil && !(*vanished)[job] })
+	}
+	if t == nil || len(s.WaitsFor) == 0 {
+		s = jobrecord.Succession{}
+	}
+	return jobrecord.SetSuccession(r, s)
 }
 
 // restrict applies the rules of a named crontab to a worker's decision. They keep a line from running for one due time under two names,

@@ -57,7 +57,8 @@ type worker struct {
 	reportedAt  time.Time
 	slotWanted  time.Time // since when the worker waits for a slot, or zero
 
-	flockWaitLogged time.Time // the latest due time for which logFlockWait has logged, or zero
+	line       jobrecord.Line // the hashes of the job's line
+	waitLogged time.Time      // the latest due time for which logWait has logged, or zero
 }
 
 // run takes a step whenever the previous step or a new order asks for one, until ctx ends.
@@ -100,6 +101,7 @@ func (w *worker) run(ctx context.Context) {
 func (w *worker) accept(o order) {
 	if o.job != w.job {
 		w.requests = w.scheduler.watchRequests(o)
+		onOwnStack(func() { w.line = hashesOf(o.job) })
 	}
 	w.order, w.holder, w.backoff, w.reported, w.slotWanted = o, 0, 0, "", time.Time{}
 	w.logMissed(w.state.assign(o.loadedJob))
@@ -224,7 +226,8 @@ func (w *worker) decide() (decision, error) {
 	last, _ := found.Record.LastRun()
 	isExplained := last.Token == w.endedHolder && w.explainLoss(&found.Record)
 	isChanged := w.state.examine(&found.Record, now, found.Clock)
-	if isMarked := jobrecord.SetInCrontab(&found.Record, w.term != nil); !isChanged && !isExplained && !isMarked {
+	isMarked, isReleased := jobrecord.SetLine(&found.Record, w.line), w.term.updateSuccession(&found.Record)
+	if !isChanged && !isExplained && !isMarked && !isReleased {
 		w.state.mayDeclare = false
 	} else if isStale := w.update(found); isStale {
 		return decision{delay: time.Millisecond}, nil
@@ -236,22 +239,26 @@ func (w *worker) decide() (decision, error) {
 	w.rival = 0
 	w.logSkip(d.skipped)
 	w.logDropped(d.dropped, true)
+	if awaited := jobrecord.SuccessionOf(&found.Record).WaitsFor; awaited != nil {
+		w.logWait(d, awaited[0], "whose line was edited")
+		return decision{delay: pollInterval}, nil
+	}
 	if !d.isCall {
 		return d, nil
 	}
-	isInUse, err := w.term.isFlockFileInUse(w.lineCtx, w.job)
+	awaited, isInUse, err := w.term.findFlockUser(w.lineCtx, w.job, w.line)
 	if isInUse && err == nil {
-		w.logFlockWait(d.run)
+		w.logWait(d, awaited, "which the previous holder has started, and which may use the line's flock file")
 		d = decision{delay: pollInterval}
 	}
 	return d, err
 }
 
-// logFlockWait logs once for each due time that a run waits for its flock file. It leaves out the short wait after every takeover.
-func (w *worker) logFlockWait(next once.Run) {
-	if !w.flockWaitLogged.Equal(next.Begin) && time.Since(w.loaded) > pollInterval+maxSpread {
-		w.flockWaitLogged = next.Begin
-		w.scheduler.Inform("%s: waiting, because a run of the previous holder may still use the line's flock file", w.name())
+// logWait logs once for each due time that a call waits for the run of another job. It leaves out the short wait after every load.
+func (w *worker) logWait(d decision, job, why string) {
+	if d.isCall && job != "" && !w.waitLogged.Equal(d.run.Begin) && time.Since(w.loaded) > pollInterval+maxSpread {
+		w.waitLogged = d.run.Begin
+		w.scheduler.Inform("%s: waiting for the run of %s, %s", w.name(), report.Escape(job), why)
 	}
 }
 
