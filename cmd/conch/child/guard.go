@@ -37,7 +37,7 @@ const (
 
 // guard is the supervisor process between conch and CMD. It kills CMD if conch dies or the lock's deadline passes.
 type guard struct {
-	args       []string // CMD's arguments, including its name
+	args       []string // CMD's arguments, if a waiting conch of the previous release has started this binary after an upgrade
 	replies    *json.Encoder
 	alarm      *alarm
 	sigchld    chan os.Signal
@@ -99,9 +99,9 @@ func runGuard(args []string) (code int, hasWill bool) {
 	return 0, hasWill
 }
 
-// guardSocket opens the inherited socket whose descriptor number is N in the arguments "N -- CMD ARG…".
+// guardSocket opens the inherited socket whose descriptor number is N in the arguments "N --".
 func guardSocket(args []string) (socket *os.File, ok bool) {
-	if len(args) < 3 || args[1] != "--" {
+	if len(args) < 2 || args[1] != "--" {
 		return nil, false
 	}
 	fd, err := strconv.Atoi(args[0])
@@ -148,7 +148,7 @@ func (g *guard) run(orders <-chan order) (willApplies bool) {
 		g.notify(guardMessage{Finished: &exitReport{NotStarted: true}})
 		return false
 	}
-	pid, err := startCommand(first.Start, g.args)
+	pid, err := startCommand(first.Start, append(g.args, convertTexts[string](first.Start.Args)...))
 	if err != nil {
 		errno, _ := err.(syscall.Errno)
 		g.notify(guardMessage{Failed: int(errno)})

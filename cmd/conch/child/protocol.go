@@ -24,10 +24,11 @@ func (o order) replaces(old order) bool {
 		(o.Deadline != 0) == (old.Deadline != 0) && (o.Stop != 0) == (old.Stop != 0) && (o.Will != nil) == (old.Will != nil)
 }
 
-// startConfig tells the guard how to run CMD. CMD's arguments and environment are the guard's own and are not sent as JSON, so
-// they need not be valid UTF-8.
+// startConfig tells the guard how to run CMD. CMD's environment is the guard's own. CMD's arguments are not, so that a
+// search of the process list does not take the guard for CMD. The texts are bytes, because they need not be valid UTF-8.
 type startConfig struct {
 	Path        []byte
+	Args        [][]byte // includes CMD's name
 	KillAfter   time.Duration
 	Overrun     time.Duration
 	Leftovers   Leftovers
@@ -41,6 +42,15 @@ type startConfig struct {
 
 	// As is nil unless CMD runs as another user. CMD then does not get the guard's environment.
 	As *userConfig `json:",omitempty"`
+}
+
+// convertTexts converts between strings and the bytes that JSON passes unchanged.
+func convertTexts[To, From string | []byte](texts []From) []To {
+	converted := make([]To, len(texts))
+	for i, text := range texts {
+		converted[i] = To(text)
+	}
+	return converted
 }
 
 // guardMessage is a message from the guard to conch. Exactly one field is set.

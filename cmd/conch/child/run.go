@@ -101,7 +101,7 @@ func Run(s Spec) (Result, error) {
 	r.orders, r.tree = outbox{socket: socket}, newProcessTree(0, r.guard.Pid)
 	r.orders.send(order{
 		Start: &startConfig{
-			Path: []byte(s.Path), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
+			Path: []byte(s.Path), Args: convertTexts[[]byte](s.Args), KillAfter: s.KillAfter, Overrun: s.Overrun, Leftovers: s.Leftovers,
 			SharedGroup: r.sharedGroup, Probe: r.probe, As: newUserConfig(&s),
 			SignalsOnlyCommand: s.SignalsOnlyCommand, MarkerVariables: s.MarkerVariables, TemporaryFile: s.TemporaryFile,
 		},
@@ -160,7 +160,7 @@ func (r *runner) startGuard(stdin, stdout, stderr *os.File) (socket *os.File, er
 	if err == nil {
 		defer unix.Close(guardFD)
 		r.guard, err = os.StartProcess(path,
-			append([]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"}, r.spec.Args...),
+			[]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"},
 			&os.ProcAttr{
 				Env:   env,
 				Dir:   dir,

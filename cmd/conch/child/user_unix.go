@@ -25,19 +25,12 @@ func newUserConfig(s *Spec) *userConfig {
 	if !s.User.IsOther() {
 		return nil
 	}
-	c := &userConfig{User: *s.User, Dir: []byte(s.Dir)}
-	for _, entry := range s.Env {
-		c.Env = append(c.Env, []byte(entry))
-	}
-	return c
+	return &userConfig{User: *s.User, Env: convertTexts[[]byte](s.Env), Dir: []byte(s.Dir)}
 }
 
 // apply changes the attributes of CMD. The new process enters the directory after it has taken the user's IDs.
 func (c *userConfig) apply(attr *syscall.ProcAttr) {
-	attr.Dir, attr.Env = string(c.Dir), nil
-	for _, entry := range c.Env {
-		attr.Env = append(attr.Env, string(entry))
-	}
+	attr.Dir, attr.Env = string(c.Dir), convertTexts[string](c.Env)
 	c.User.applyTo(attr.Sys)
 }
 
