@@ -1,6 +1,7 @@
 package cronmail
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,18 +34,28 @@ func FindSendmail(searchPath string) (string, error) {
 	return "", errors.New("MAILTO needs sendmail, which is not in PATH, /usr/sbin or /usr/lib")
 }
 
+// HasSendmail reports whether Send would find sendmail.
+func (m *Message) HasSendmail() bool {
+	_, err := m.account().findSendmail()
+	return err == nil
+}
+
+func (m *Message) account() *Account { return cmp.Or(m.Account, &Account{Env: os.Environ()}) }
+
+func (a *Account) findSendmail() (string, error) {
+	for _, entry := range a.Env {
+		if searchPath, ok := strings.CutPrefix(entry, "PATH="); ok {
+			return FindSendmail(searchPath)
+		}
+	}
+	return FindSendmail("")
+}
+
 // Send passes a message to sendmail, and kills sendmail when ctx ends or after SendTimeout. sendmail gets the environment of this process
 // or of the message's Account, without the settings of conch.
 func Send(ctx context.Context, m *Message) error {
-	account := m.Account
-	if account == nil {
-		account = &Account{Env: os.Environ()}
-	}
-	var searchPath string
-	if i := slices.IndexFunc(account.Env, func(entry string) bool { return strings.HasPrefix(entry, "PATH=") }); i >= 0 {
-		searchPath = strings.TrimPrefix(account.Env[i], "PATH=")
-	}
-	path, err := FindSendmail(searchPath)
+	account := m.account()
+	path, err := account.findSendmail()
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,16 @@ func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	return p.parseCommand(job, command)
 }
 
+// hasImpossibleDate reports whether the day and the month of an expression are each valid, but not together, as in 31 February.
+func hasImpossibleDate(expression string) bool {
+	f := strings.Fields(expression)
+	isValid := func(day, month string) bool {
+		_, err := once.ParseCron(strings.Join([]string{f[0], f[1], day, month, f[4]}, " "), nil)
+		return err == nil
+	}
+	return len(f) == scheduleFields && !isValid(f[2], f[3]) && isValid("*", f[3]) && isValid(f[2], "*")
+}
+
 // parseCommand sets the Command and the Input of a job from the text after its schedule.
 func (p *parser) parseCommand(job *Job, text string) error {
 	written := commandPart.FindString(text)

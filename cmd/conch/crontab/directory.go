@@ -10,18 +10,40 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/conch-lock/conch/sdk/once"
 )
 
 // MaxFiles limits the entries of a crontab's directory.
 const MaxFiles = 1000
 
-// fileName matches the names that Debian's cron reads in /etc/cron.d. The leftovers of packages and editors have other names.
-var fileName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+var (
+	// fileName matches the names that Debian's cron reads in /etc/cron.d.
+	fileName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+	// leftoverName matches hidden files, the leftovers of editors and package managers, and the usual names of a file that is switched off.
+	leftoverName = regexp.MustCompile(`(?i)^[.#]|(~|,v|\.(dpkg|ucf|apk)-\w+|\.(rpm|pac)(new|save|orig)|\.cfsaved|\.sw[a-p]|\.rej|` +
+		`\.(bak|backup|old|orig|save|tmp|disabled?|off)([._-]?\d[\d._-]*)?)$`)
+)
+
+// SkippedFile is an entry of a directory that cron would not read, and that is no leftover.
+type SkippedFile struct {
+	Path string
+	// HasJobs is set for a file that is skipped only for its name. Any other entry is not a regular file.
+	HasJobs bool
+}
+
+// Unsupported returns the setting with which a job of another file alerts about a skipped file that has jobs.
+func (s SkippedFile) Unsupported() Unsupported {
+	return Unsupported{
+		Cause:            fmt.Sprintf("the file %.40q has jobs, but is skipped for its name", filepath.Base(s.Path)),
+		Remedy:           "rename it with only letters, digits, _ and -, as Debian's cron requires, or remove it",
+		IsAboutOtherFile: true,
+	}
+}
 
 // ListDirectory returns the paths of the files in a directory that has the format of /etc/cron.d, in the order of their names. It returns
-// an error if another user could change one of these files, and so run commands as any user. skipped has a warning for each other entry
-// that is not hidden.
-func ListDirectory(dir string) (paths, skipped []string, err error) {
+// an error if another user could change one of these files, and so run commands as any user.
+func ListDirectory(dir string) (paths []string, skipped []SkippedFile, err error) {
 	if err := checkTrusted(dir); err != nil {
 		return nil, nil, err
 	}
@@ -34,11 +56,10 @@ func ListDirectory(dir string) (paths, skipped []string, err error) {
 	}
 	for _, entry := range entries {
 		path := strings.TrimSuffix(dir, "/") + "/" + entry.Name() // Cleaning a path with .. could lead to another directory.
-		if strings.HasPrefix(entry.Name(), ".") {
-			continue
-		}
 		if !fileName.MatchString(entry.Name()) {
-			skipped = append(skipped, fmt.Sprintf("%q is skipped, as in cron: a name may have only letters, digits, _ and -", path))
+			if !leftoverName.MatchString(entry.Name()) && hasJobs(path) {
+				skipped = append(skipped, SkippedFile{Path: path, HasJobs: true})
+			}
 			continue
 		}
 		info, err := os.Stat(path)
@@ -46,7 +67,7 @@ func ListDirectory(dir string) (paths, skipped []string, err error) {
 			return nil, nil, fmt.Errorf("%s: %v", path, errors.Unwrap(err))
 		}
 		if !info.Mode().IsRegular() {
-			skipped = append(skipped, fmt.Sprintf("%q is skipped, as in cron: it is not a regular file", path))
+			skipped = append(skipped, SkippedFile{Path: path})
 			continue
 		}
 		if err := checkTrusted(path); err != nil {
@@ -54,7 +75,25 @@ func ListDirectory(dir string) (paths, skipped []string, err error) {
 		}
 		paths = append(paths, path)
 	}
-	return paths, skipped[:min(len(skipped), maxProblems)], nil
+	return paths, skipped, nil
+}
+
+// hasJobs reports whether a regular file has a line with a valid schedule. A file that this process may not read probably has one.
+func hasJobs(path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return errors.Is(err, fs.ErrPermission)
+	}
+	defer file.Close()
+	text, _ := Read(file) // A larger file is no crontab.
+	return slices.ContainsFunc(lineEnd.Split(text, -1), func(line string) bool {
+		expression, _ := cutSchedule(strings.TrimLeftFunc(line, isBlank))
+		_, err := once.ParseCron(expression, nil)
+		return err == nil
+	})
 }
 
 // SystemCron says where the machine's own cron keeps its files.

@@ -32,16 +32,19 @@ func expectError(t *testing.T, err error, want string) {
 }
 
 func TestDirectoryHasTheFilesThatDebiansCronReads(t *testing.T) {
-	makeTree(t, `mkdir d/..2026 d/sub; touch d/..2026/Map_1 d/.hidden d/app.dpkg-old d/app~; mkfifo d/pipe
+	makeTree(t, `mkdir d/..2026 d/sub; touch d/..2026/Map_1 d/.hidden d/app.dpkg-old d/app~; mkfifo d/pipe d/pipe.x
+for name in billing.cron .hidden app.dpkg-old app~ '#app#' app.rpmsave app.ucf-dist app.bak-2026-01-02 app.save.1 app.disabled; do
+	printf 'A=1\n 0 3 * * * root bill\n' >"d/$name"
+done
+echo 5 files have jobs. >d/README.md; echo '#0 3 * * * root bill' >d/retired.cron; ln -s missing d/link.cron
 ln -s ..2026 d/..data; ln -s ..data/Map_1 d/Map_1`)
 	paths, skipped, err := ListDirectory("d")
 	expectError(t, err, "")
 	if want := []string{"d/Map_1", "d/app"}; !slices.Equal(paths, want) {
 		t.Errorf("the files are %q, want %q", paths, want)
 	}
-	names := []string{"d/app.dpkg-old", "d/app~", "d/pipe", "d/sub"}
-	if !slices.EqualFunc(skipped, names, strings.Contains) {
-		t.Errorf("the warnings are %q, want one for each of %q", skipped, names)
+	if want := []SkippedFile{{"d/billing.cron", true}, {"d/pipe", false}, {"d/sub", false}}; !slices.Equal(skipped, want) {
+		t.Errorf("the skipped files are %v, want %v", skipped, want)
 	}
 }
 

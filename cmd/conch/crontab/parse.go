@@ -55,12 +55,16 @@ type Job struct {
 	RetryDelay time.Duration
 	// Connection is equal for jobs that reach the cluster with the same settings.
 	Connection string
+	// FormerZone names the time zone in which version 1.8.0 scheduled a line of a named crontab, if a TZ variable gave the line other due
+	// times than it has now. Otherwise it is "".
+	FormerZone string
 
 	// HolderToken is the fencing token of the named crontab's lock while this replica holds it, and otherwise 0. The scheduler sets it.
 	HolderToken uint64
 
 	hasLabel       bool   // the crontab is named, and a "# conch:" comment labels the job
 	generatedLabel string // the valid name that Ansible or Puppet has given the job, or ""
+	mailUser       string // the user who gets the job's mail because the crontab is named and sets no MAILTO, or ""
 }
 
 // Variable returns the value that the file gives a variable for this job.
@@ -91,7 +95,7 @@ type File struct {
 	Errors      []Problem
 	Unsupported []Unsupported // those of all jobs, each listed once
 	Warnings    []Problem
-	Notes       []Problem // the places where cron's rules give a line a meaning that is easy to overlook
+	Notes       []Problem // the places where cron's rules are easy to overlook, or where conch cron differs from them on purpose
 }
 
 // Machine answers the questions about a file that depend on where the file is used.
@@ -103,6 +107,8 @@ type Machine interface {
 	// CheckSendmail returns an error if the job's output cannot be mailed.
 	CheckSendmail(j *Job) error
 	IsUser(name string) bool
+	// OwnUser returns the name of the user of conch cron, or "" if that user has none.
+	OwnUser() string
 	// CheckUser returns an error of [child.LookupUser] unless a command can run as a user.
 	CheckUser(name string) error
 	// IsDirectory reports whether a command can start in a directory.
@@ -141,7 +147,7 @@ type parser struct {
 	pending   *pendingName   // nil unless a name waits for its job
 	// generatedLabel is the name that Ansible or Puppet has given the next job, or "".
 	generatedLabel string
-	// timeZoneLine is the line that set TZ, until that variable has had its warning. Otherwise it is 0.
+	// timeZoneLine is the line that set TZ, until that variable has had its message. Otherwise it is 0.
 	timeZoneLine int
 	// variableLines has the line that last set each variable.
 	variableLines map[string]int
@@ -296,10 +302,12 @@ func (p *parser) parseJob(number int, line string) error {
 	name, generatedLabel := p.pending, p.generatedLabel
 	p.pending, p.generatedLabel = nil, ""
 	job := Job{Line: number, File: p.source.Path, Crontab: p.source.Crontab, Variables: slices.Clip(p.variables)}
-	if err := p.parseScheduleAndCommand(&job, line); err != nil {
+	switch err := p.parseScheduleAndCommand(&job, line); {
+	case err != nil && job.Crontab != "" && hasImpossibleDate(job.Expression):
+		p.warn(number, "the line counts as commented out, because it is never due: none of its months has such a day")
+		return nil
+	case err != nil:
 		return err
-	}
-	switch {
 	case name == nil && job.Crontab == "":
 		return errors.New(`the job has no name: name the whole file with --crontab-name NAME, or put "# conch: NAME" on the line above`)
 	case name != nil && name.words == nil: // The comment has its own error.
@@ -337,11 +345,10 @@ func (p *parser) resolveJob(job Job) error {
 		return err
 	}
 	p.findUnsupported(&job)
+	job.mailUser = p.findMailUser(&job)
 	p.file.Jobs = append(p.file.Jobs, job)
-	if zone, _ := job.Variable("CRON_TZ"); zone == "" && p.timeZoneLine != 0 {
-		p.warn(p.timeZoneLine, "unlike in cron, TZ also applies to the schedules below it: set CRON_TZ to choose their time zone")
-		p.timeZoneLine = 0
-	}
+	p.explainTimeZone(&job)
 	p.warnAboutUserColumn(&job)
+	p.noteDifferences(&job)
 	return nil
 }

@@ -35,6 +35,8 @@ func (testMachine) IsUser(name string) bool {
 	return slices.Contains([]string{"root", "backup", "sync"}, name)
 }
 
+func (testMachine) OwnUser() string { return "root" }
+
 func (m testMachine) CheckUser(name string) error {
 	if !m.IsUser(name) {
 		return errors.New("the user does not exist")
@@ -67,7 +69,7 @@ SHELL=/bin/bash
 
 # conch: report
 # This job is slow.
-@daily sync && grep 'a\\b'  file
+@daily sync && look 'a\\b'  file
 `
 
 func parseBytes(t *testing.T, raw string) File {
@@ -98,7 +100,7 @@ func TestParseGivesSameResultAcrossEncodingsAndLineEndings(t *testing.T) {
 			Expression: "30 2 * * 1-5", Command: "pg_dump app >/srv/$(date +%F).sql", Variables: []string{"GREETING=  two words"},
 		},
 		{
-			Name: "report", Flags: []string{}, Line: 10, Expression: "@daily", Command: `sync && grep 'a\b'  file`,
+			Name: "report", Flags: []string{}, Line: 10, Expression: "@daily", Command: `sync && look 'a\b'  file`,
 			Variables: []string{"GREETING=  two words", "GREETING=später", "SHELL=/bin/bash"},
 		},
 	}}

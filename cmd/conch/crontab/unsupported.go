@@ -16,8 +16,8 @@ type Unsupported struct {
 	// Cause is stored in the job's record, so it must quote nothing from the file.
 	Cause  string
 	Remedy string
-	// IsAboutMail is set if the command itself runs as the file says.
-	IsAboutMail bool
+	// If IsAboutMail or IsAboutOtherFile is set, the command itself runs as the file says.
+	IsAboutMail, IsAboutOtherFile bool
 }
 
 // Directory returns the directory in which the command starts, or "" for the directory of conch cron, or the home of the job's User.

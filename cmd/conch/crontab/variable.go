@@ -99,3 +99,16 @@ func (p *parser) checkVariable(number int, name, value string) error {
 	}
 	return nil
 }
+
+// explainTimeZone says once for each TZ variable whether it applies to the schedules, unless CRON_TZ leaves no doubt.
+func (p *parser) explainTimeZone(job *Job) {
+	if zone, _ := job.Variable("CRON_TZ"); zone != "" || p.timeZoneLine == 0 {
+		return
+	}
+	if job.Crontab == "" {
+		p.warn(p.timeZoneLine, "unlike in cron, TZ also applies to the schedules below it: set CRON_TZ to choose their time zone")
+	} else {
+		p.note(p.timeZoneLine, "as in cron, TZ applies only to the commands: set CRON_TZ to choose the time zone of the schedules")
+	}
+	p.timeZoneLine = 0
+}

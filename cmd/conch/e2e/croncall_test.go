@@ -237,3 +237,16 @@ func recordRunOfLastYear(t *testing.T, client *sdk.Client, job, expression strin
 	_, err = client.Put(timeoutContext(t, time.Minute), once.Key(job), value)
 	must(t, err)
 }
+
+func TestScriptFindsItsNameOnlyInItsOwnProcess(t *testing.T) {
+	s := newCronSite(t)
+	name := fmt.Sprint("sync-orders-", os.Getpid())
+	s.write("crontab", fmt.Sprintf("#Ansible: %[1]s\n* * * * * grep -ls %[1]s /proc/[0-9]*/cmdline >found; env >env; echo $$ >pid\n", name))
+	must(t, s.conch("cron", namedCrontab, "crontab", "--run", name).err())
+	if got, want := fileText(s.dir, "found"), "/proc/"+strings.TrimSpace(fileText(s.dir, "pid"))+"/cmdline\n"; got != want {
+		t.Errorf("the script found its name in %q, want only %q", got, want)
+	}
+	if got := fileText(s.dir, "env"); strings.Contains(got, "cmdline") {
+		t.Errorf("the script has the environment %q, want it without the command", got)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/mail"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -121,4 +122,22 @@ func TestUnsupportedSettingsAlertWithoutStoppingJobs(t *testing.T) {
 		waitFor(t, "the alert of "+job, func() bool { return strings.Contains(s.conch("jobs", "ls", "--check", job).errors, cause) })
 	}
 	must(t, s.conch("jobs", "ls", "--check", "plain").err())
+}
+
+func TestNamedCrontabWithoutMailToMailsOnlyOutputToItsUser(t *testing.T) {
+	s := newCronSite(t)
+	self, err := user.Current()
+	must(t, err)
+	s.write("crontab", installSendmail(t, s.dir, mockSendmail)+
+		"# conch: silent\n@yearly exit 1\n# conch: loud\n@yearly echo disk full\nMAILTO=\"\"\n# conch: off\n@yearly echo text\n")
+	for _, job := range []string{"silent", "off"} {
+		s.conch("cron", namedCrontab, "crontab", "--run", job)
+		if mails, _ := filepath.Glob(filepath.Join(s.dir, "*.mail")); mails != nil {
+			t.Fatalf("the job %s has sent the mails %q, want none", job, mails)
+		}
+	}
+	must(t, s.conch("cron", namedCrontab, "crontab", "--run", "loud").err())
+	if _, body := awaitMail(t, s.dir, self.Username); body != "disk full\n" {
+		t.Errorf("the mail has the body %q, want the job's output", body)
+	}
 }

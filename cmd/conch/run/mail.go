@@ -29,6 +29,9 @@ func (l *jobLock) startMail(err error) {
 	var status *Status
 	switch {
 	case errors.As(err, &status) && status.Err == nil:
+		if m.IgnoresExitCode && m.Output == "" {
+			return
+		}
 		m.Failure = fmt.Sprintf("job %s failed with exit code %d after %s", name, status.Code, report.Duration(l.took))
 	case err != nil:
 		m.Failure = fmt.Sprintf("job %s failed: %s", name, l.program.Messages.DescribeError(err))

@@ -21,8 +21,8 @@ const (
 	CredentialVariable = "CONCH_CREDENTIAL_FILE"
 	CellVariable       = "CONCH_CELL"
 
-	// CronInputVariable passes a job's standard input from conch cron to its call. The text may be a password, and all users can read
-	// a process's arguments.
+	// CronInputVariable passes a job's command and standard input from conch cron to its call. The input may be a password, and all
+	// users can read a process's arguments.
 	CronInputVariable = "CONCH_CRON_INPUT"
 	// CronVariablesVariable passes the variables that only a job's command may see in the same way.
 	CronVariablesVariable = "CONCH_CRON_VARIABLES"

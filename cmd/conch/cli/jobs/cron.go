@@ -53,9 +53,10 @@ Their output passes through.
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. A line that sets
 CONCH_CREDENTIAL_FILE or CONCH_CELL overrides that part of an earlier or inherited CONCH_URL. With
---crontab-name, connection variables apply only to the commands.
+--crontab-name, TZ and connection variables apply only to the commands, which also get /etc/environment.
 
-With MAILTO in FILE, the replica that ran a job mails its output, or its failure, through sendmail. A mail
+With MAILTO in FILE, the replica that ran a job mails its output, or its failure, through sendmail. With
+--crontab-name and no MAILTO, output is mailed to the line's user if the machine has sendmail. A mail
 has at most %d MiB of output. MAILFROM, CONTENT_TYPE and CONTENT_TRANSFER_ENCODING work as in cron. For
 alerts about jobs that are late or have lost their machine, see conch jobs notify.
 
@@ -140,7 +141,7 @@ func (o *cronOptions) runJob(a *app.App, file *crontabFile) error {
 	}
 	job := &file.jobs[i]
 	for _, u := range job.Unsupported {
-		if !u.IsAboutMail {
+		if !u.IsAboutMail && !u.IsAboutOtherFile {
 			return app.UsageErrorf("job %s was not run, because %s: %s", app.Quote(job.Name), u.Cause, u.Remedy)
 		}
 	}
@@ -177,7 +178,7 @@ func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
 	}
 	forwarded, err := scheduler.Run()
 	if err != nil {
-		return app.ExitWith(app.ExitFailed, fmt.Errorf("exiting, because the cluster denies every job: %w", err))
+		return app.ExitWith(app.ExitFailed, err)
 	}
 	if forwarded != 0 {
 		return app.ExitWith(128+int(forwarded), nil)

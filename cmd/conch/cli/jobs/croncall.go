@@ -1,9 +1,11 @@
 package jobs
 
 import (
+	"cmp"
 	"encoding/json"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,8 +27,8 @@ const (
 	cronRunFlag     = "cron-run"     // the call of conch cron --run
 	cronRequestFlag = "cron-request" // with cronCallFlag: the request of conch jobs run that the call serves, as JSON
 	cronDirFlag     = "cron-dir"     // the command's working directory
-	cronInputFlag   = "cron-input"   // the command's standard input, which this version passes in the flag's variable
-	cronMailFlag    = "cron-mail"    // the job's MAILTO
+	cronInputFlag   = "cron-input"   // the result of packLine, in the flag's variable; only the input if a command follows the flags
+	cronMailFlag    = "cron-mail"    // the job's MAILTO; absent if the crontab does not set that variable
 )
 
 // maxDefaultCronTTL limits the default --ttl of a job without retries.
@@ -49,16 +51,36 @@ func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
 	r.addCronHolderFlags(c)
 }
 
+// packLine returns a job's name, shell, command and input, of which only the input can have a newline. They stay out of the call's
+// arguments, because many scripts skip their work if they find their own name in the process list.
+func packLine(job *crontab.Job) string {
+	return strings.Join([]string{job.Name, job.Shell(), job.Command, job.Input}, "\n")
+}
+
+// unpackLine sets the name, the command and the input of a call that got the result of packLine.
+func (r *onceOptions) unpackLine() {
+	if line := strings.SplitN(r.Input, "\n", 4); len(r.Cmd) == 0 && len(line) == 4 {
+		r.Name, r.Cmd, r.Input = line[0], []string{line[1], "-c", line[2]}, line[3]
+	}
+}
+
 // applyCrontab completes the options of a call that conch cron has started.
 func (r *onceOptions) applyCrontab(a *app.App) {
 	r.Output = cronOutput(a.Cmd, r.Name)
+	mailsUser := r.Crontab != "" && !a.Cmd.Flags().Changed(cronMailFlag)
+	if mailsUser {
+		r.mailTo = cmp.Or(r.userName, ownUserName())
+	}
 	if recipients, _ := cronmail.ParseRecipients(r.mailTo); len(recipients) > 0 { // conch cron has reported an invalid MAILTO.
-		r.Mail = &cronmail.Message{To: recipients, Command: r.Cmd[len(r.Cmd)-1]}
+		r.Mail = &cronmail.Message{To: recipients, Command: r.Cmd[len(r.Cmd)-1], IgnoresExitCode: mailsUser}
 		r.Mail.From, _ = a.Getenv("MAILFROM")
 		r.Mail.ContentType, _ = a.Getenv("CONTENT_TYPE")
 		r.Mail.TransferEncoding, _ = a.Getenv("CONTENT_TRANSFER_ENCODING")
 	}
 	r.applyUser(a)
+	if mailsUser && r.Mail != nil && (r.UserError != nil || !r.Mail.HasSendmail()) {
+		r.Mail = nil
+	}
 	if r.WatchFile != "" && !filepath.IsAbs(r.WatchFile) { // The command writes the file from its own directory.
 		r.WatchFile = filepath.Join(r.Dir, r.WatchFile)
 	}
@@ -118,13 +140,14 @@ func (p cronProcesses) Start(job *crontab.Job, request *run.JobRequest) (pid int
 
 // callArguments returns the arguments of a job's call. mode has the hidden flags that say why the job is called.
 func callArguments(a *app.App, job *crontab.Job, mode ...string) []string {
-	mailTo, _ := job.Variable("MAILTO")
+	shownName := cmp.Or(job.Crontab, job.Name) // The label that Ansible or Puppet gives a line is often the name of its script.
 	own := []string{
-		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(),
-		"--" + cronDirFlag + "=" + job.Directory(), "--" + cronMailFlag + "=" + mailTo,
+		"once", shownName, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), "--" + cronDirFlag + "=" + job.Directory(),
 	}
-	own = append(own, cronHolderArgs(job)...)
-	return slices.Concat(own, mode, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
+	if mailTo, isSet := job.Variable("MAILTO"); isSet {
+		own = append(own, "--"+cronMailFlag+"="+mailTo)
+	}
+	return slices.Concat(own, cronHolderArgs(job), mode, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job))
 }
 
 // callFlags returns the flags that conch cron passes on, and then the job's own flags, which therefore take precedence.

@@ -17,14 +17,22 @@ func jobEnvironment(a *app.App, job *crontab.Job) []string {
 	return newCallEnvironment(app.CallEnvironment(a)).with(callVariables(job))
 }
 
-// processEnvironment is jobEnvironment with the job's input, and the variables that cron sets: SHELL, and LOGNAME if the user has a name.
+// processEnvironment is jobEnvironment with the job's line, and the variables that cron sets: SHELL, and LOGNAME if the user has a name.
 func processEnvironment(a *app.App, job *crontab.Job) []string {
 	withDefaults := *job
-	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell(), app.CronInputVariable+"="+job.Input)
-	if self, err := user.Current(); err == nil && job.User == "" {
-		withDefaults.Variables = append(withDefaults.Variables, "LOGNAME="+self.Username)
+	withDefaults.Variables = append(slices.Clip(job.Variables), "SHELL="+job.Shell(), app.CronInputVariable+"="+packLine(job))
+	if name := ownUserName(); name != "" && job.User == "" {
+		withDefaults.Variables = append(withDefaults.Variables, "LOGNAME="+name)
 	}
 	return jobEnvironment(a, &withDefaults)
+}
+
+// ownUserName returns the name of this process's user, or "" if that user has none.
+func ownUserName() string {
+	if self, err := user.Current(); err == nil {
+		return self.Username
+	}
+	return ""
 }
 
 // callEnvironment maps the names of variables to their values.

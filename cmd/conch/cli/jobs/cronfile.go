@@ -46,6 +46,9 @@ func (f *crontabFile) loadFirst() error {
 	} else {
 		problems = f.use(version)
 	}
+	if len(problems) == 0 && len(f.jobs) == 0 && f.unsupported != nil { // No job could alert about the skipped files.
+		problems = []string{f.path + ": all files with jobs are skipped for their names"}
+	}
 	if len(problems) == 0 {
 		return nil
 	}
@@ -125,7 +128,23 @@ func (f *crontabFile) parse(v crontabVersion) (p parsedCrontab) {
 			p.risks = append(p.risks, crontabRisk{source.Path, exposure})
 		}
 	}
+	for _, file := range v.skipped {
+		p.addSkipped(file)
+	}
 	return p
+}
+
+// addSkipped adds the message about a skipped file. If the file has jobs, the crontab's first job alerts in their place.
+func (p *parsedCrontab) addSkipped(file crontab.SkippedFile) {
+	if !file.HasJobs {
+		p.warnings = append(p.warnings, file.Path+": warning: it is skipped, as in cron, because it is not a regular file")
+		return
+	}
+	u := file.Unsupported()
+	p.unsupported = append(p.unsupported, report.Escape(file.Path)+": error: "+u.Cause+": "+u.Remedy)
+	if len(p.jobs) > 0 {
+		p.jobs[0].Unsupported = append(p.jobs[0].Unsupported, u)
+	}
 }
 
 // use replaces the jobs by those of a version, and logs its warnings. If the version is invalid, use only returns the errors.
@@ -140,11 +159,6 @@ func (f *crontabFile) use(v crontabVersion) (problems []string) {
 	warn := func(messages ...string) {
 		for _, message := range messages {
 			f.app.NotifyAlways("%s", message)
-		}
-	}
-	if f.logged == nil { // While the crontab is invalid, each reload comes here.
-		for _, text := range v.skipped {
-			warn("warning: " + text)
 		}
 	}
 	if parsed.errors == nil {
@@ -168,7 +182,7 @@ func (f *crontabFile) use(v crontabVersion) (problems []string) {
 	}
 	warn(parsed.unsupported...)
 	if len(parsed.jobs) == 0 {
-		warn(f.path + ": warning: the file has no jobs")
+		warn(f.path + ": warning: the crontab has no jobs")
 	}
 	f.version, f.jobs, f.unsupported = v, parsed.jobs, parsed.unsupported
 	return nil
@@ -213,7 +227,23 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 		})
 	}
 	options.describeJob(call, job)
+	if err == nil {
+		job.FormerZone = formerZone(call, job)
+	}
 	return cmp.Or(err, options.checkUserLine(job))
+}
+
+// formerZone returns the value of [crontab.Job.FormerZone]. call has parsed the job's flags and environment.
+func formerZone(call *app.App, job *crontab.Job) string {
+	tz, hasTZ := job.Variable("TZ")
+	if !hasTZ || job.Crontab == "" || app.IsFlagSet(call.Cmd, "tz") {
+		return ""
+	}
+	zone, err := defaultCronZone(app.WithEnvironment(call, append([]string{"TZ=" + tz}, call.Environ()...)))
+	if err != nil || hasSameOffsets(zone, job.Schedule.Zone, call.Now()) {
+		return ""
+	}
+	return zone.String()
 }
 
 // getenv returns a function that looks up a variable of the file or, failing that, of this process.
@@ -231,6 +261,9 @@ func (f *crontabFile) IsUser(name string) bool {
 	_, err := user.Lookup(name)
 	return err == nil || name == "root" // A container may have no user database.
 }
+
+// OwnUser implements crontab.Machine.
+func (f *crontabFile) OwnUser() string { return ownUserName() }
 
 // IsDirectory implements crontab.Machine.
 func (f *crontabFile) IsDirectory(path string) bool { return run.CheckDirectory(path) == nil }

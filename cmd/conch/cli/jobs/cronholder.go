@@ -65,8 +65,9 @@ func cronHolderArgs(job *crontab.Job) []string {
 	}
 }
 
-// callVariables returns the file's variables as a job's call gets them. The connection variables of a named crontab are wrapped in one
-// variable, which the call unwraps for the command. For a line with a user, all variables are wrapped, and the call gets only a few.
+// callVariables returns the file's variables as a job's call gets them. TZ and the connection variables of a named crontab are wrapped in
+// one variable, which the call unwraps for the command. For a line with a user, all variables are wrapped, and the call gets only a few.
+// Of a variable that the command inherits from the call, only the name is wrapped, so that the machine's files do not override it.
 func callVariables(job *crontab.Job) (entries []string) {
 	if job.Crontab == "" {
 		return job.Variables
@@ -74,11 +75,13 @@ func callVariables(job *crontab.Job) (entries []string) {
 	var forCommand []string
 	for _, entry := range job.Variables {
 		name, _, _ := strings.Cut(entry, "=")
-		isForConnection := slices.Contains(connectionVariables, name)
-		if isForConnection || (job.User != "" && name != app.CronInputVariable) {
+		isOnlyForCommand := name == "TZ" || slices.Contains(connectionVariables, name)
+		if isOnlyForCommand || (job.User != "" && name != app.CronInputVariable) {
 			forCommand = append(forCommand, entry)
+		} else {
+			forCommand = append(forCommand, name)
 		}
-		if !isForConnection && (job.User == "" || isCallSetting(name)) {
+		if !isOnlyForCommand && (job.User == "" || isCallSetting(name)) {
 			entries = append(entries, entry)
 		}
 	}
@@ -95,10 +98,10 @@ func checkOwnConnection(call *app.App, job *crontab.Job) error {
 	return nil
 }
 
-// newProgram returns the settings of a call, whose command also gets the variables that callVariables has wrapped.
+// newProgram returns the settings of a call, whose command also gets the machine's variables and those that callVariables has wrapped.
 func (r *onceOptions) newProgram(a *app.App) *run.Program {
 	program := runopts.NewProgram(a)
-	if len(r.commandVariables) == 0 && r.User == nil {
+	if r.Crontab == "" {
 		return program
 	}
 	program.Environment = func(exclude []string, extra ...string) []string {
@@ -107,12 +110,13 @@ func (r *onceOptions) newProgram(a *app.App) *run.Program {
 		if r.User != nil {
 			env = userEnvironment(r.User, inherited)
 		}
-		if slices.ContainsFunc(r.commandVariables, setsURL) {
+		variables := withMachineVariables(r.commandVariables, machineEnvironmentFiles)
+		if slices.ContainsFunc(variables, setsURL) {
 			for _, name := range clusterVariables {
 				delete(env, name)
 			}
 		}
-		return env.with(slices.Concat(r.commandVariables, extra))
+		return env.with(slices.Concat(variables, extra))
 	}
 	return program
 }

@@ -14,7 +14,7 @@ import (
 // crontabVersion is what one read of a crontab's file or directory has found.
 type crontabVersion struct {
 	sources []crontabSource
-	skipped []string // the warnings about the other entries of a directory
+	skipped []crontab.SkippedFile
 }
 
 // crontabSource is one file of a crontab.

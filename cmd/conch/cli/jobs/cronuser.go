@@ -26,7 +26,7 @@ const maxUserVariablesBytes = 100 << 10
 
 var (
 	// callSettings are the variables of a file, other than those of conch, that the call of a line with a user reads.
-	callSettings = []string{"TZ", "CRON_TZ", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING"}
+	callSettings = []string{"CRON_TZ", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING"}
 	// inheritedVariables are the variables of the scheduler, other than LC_*, that the command of every user gets. With the last five,
 	// a command needs only its own credential to reach the cluster.
 	inheritedVariables = []string{
@@ -86,6 +86,7 @@ func mailAccount(a *app.App, user *child.User, variables []string) *cronmail.Acc
 	if !user.IsOther() {
 		return nil
 	}
+	variables = withMachineVariables(variables, machineEnvironmentFiles)
 	return &cronmail.Account{User: user, Env: userEnvironment(user, a.Environ()).with(variables)}
 }
 

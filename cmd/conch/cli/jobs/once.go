@@ -119,14 +119,18 @@ func (r *onceOptions) addLockFlags(c *cobra.Command) {
 
 func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error {
 	r.Name, r.Cmd = args[0], args[1:]
-	r.Description = "lock " + args[0]
+	isFromCron := a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun
+	if isFromCron {
+		r.unpackLine()
+	}
+	r.Description = "lock " + r.Name
 	if err := r.check(a); err != nil {
 		return err
 	}
 	if err := r.CheckFenceNesting(a); err != nil {
 		return err
 	}
-	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {
+	if isFromCron {
 		r.applyCrontab(a)
 	} else if r.allowRun && app.IsOnCommandLine(a.Cmd, "allow-run") {
 		return app.UsageErrorf("--allow-run works only in a crontab of conch cron, whose replicas wait for requests: remove the flag")
