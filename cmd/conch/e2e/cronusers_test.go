@@ -83,29 +83,31 @@ func TestDirectoryRunsLikeDebiansCronD(t *testing.T) {
 		{"stdin", "shop wc -c >$OUT", "0", ""},
 		{"input", "shop cat >$OUT%one%two", "one\ntwo", ""},
 		{"capabilities", "shop grep CapEff /proc/self/status >$OUT", "CapEff:\t0000000000000000", ""},
-		{"mail", "MAILTO=ops\nPATH=DIR/bin:/usr/bin:/bin\nshop echo text", "61001 Subject: Cron <shop@", ""},
+		{"machine", "shop echo $FROM_ETC $LANG >$OUT", "yes C.UTF-8", ""},
+		{"mail-ops", "MAILTO=ops\nshop echo text", "61001 Subject: Cron <shop@", ""},
+		{"mail-shop", "shop echo text", "61001 Subject: Cron <shop@", ""},
 
-		// docs/scheduling.md has these differences.
+		// The row "Environment" in docs/scheduling.md has these differences.
 		{"user", "shop echo ${USER-unset} >$OUT", "unset", "shop"},
 		{"path", "shop echo $PATH >$OUT", "/usr/bin:/bin", servicePath},
 		{"no-home", "drifter echo $HOME $PWD >$OUT", "/nonexistent /var/spool/cron", "/nonexistent /"},
 	}
-	skipped := []string{"job.dpkg-old", "job~", ".job"}
+	skipped := []string{"job.dpkg-old", "job~", ".job", "job.cron"}
 	c := startCluster(t)
 	minute := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute).Minute()
 	for _, s := range []*userSite{debian, conch} {
 		for _, p := range probes {
 			start := strings.LastIndexByte(p.line, '\n') + 1
 			s.write("cron.d/"+p.file, "644",
-				fmt.Sprintf("MAILTO=\"\"\nOUT=DIR/out/%s\n%s%d * * * * %s\n", p.file, p.line[:start], minute, p.line[start:]))
+				fmt.Sprintf("OUT=DIR/out/%s\n%s%d * * * * %s\n", p.file, p.line[:start], minute, p.line[start:]))
 		}
 		for _, name := range skipped {
 			s.write("cron.d/"+name, "644", "* * * * * root touch DIR/out/skipped\n")
 		}
-		s.write("bin/sendmail", "755", "#!/bin/sh\necho $(id -u) $(grep -o '^Subject: Cron <[a-z]*@') >DIR/out/mail\n")
+		s.write("sendmail", "755", "#!/bin/sh\nfor to; do :; done\necho $(id -u) $(grep -o '^Subject: Cron <[a-z]*@') >DIR/out/mail-$to\n")
 	}
-	debian.start(`touch crontab; cp bin/sendmail .` + strings.Replace(isolatedCron, "crontab crontab", "cp -a cron.d/. /etc/cron.d", 1))
-	conch.start(`exec "$@"`, binary, "cron", "--crontab-name=shop", "cron.d", endpointsFlag(c))
+	debian.start(isolatedMachine+`cp -a cron.d/. /etc/cron.d; exec "$@"`, debianCron, "-f")
+	conch.start(isolatedMachine+`exec "$@"`, binary, "cron", "--crontab-name=shop", "cron.d", endpointsFlag(c))
 	for _, p := range probes {
 		if got := debian.result(p.file); got != p.want {
 			t.Errorf("%s: under cron, the job wrote %q, want %q", p.file, got, p.want)
@@ -133,7 +135,9 @@ func TestFilesVariablesReachNoProcessOfRoot(t *testing.T) {
 			"echo one >/dev/stdout && exec sleep 1000")+
 		due("root", "", "root echo text")+
 		due("unknown", "", "nobody-here touch DIR/out/unknown"))
-	r := s.start(`exec "$@" 7</dev/null`, binary, "cron", "--crontab-name=shop", "cron.d", endpointsFlag(site.cluster))
+	s.write("environment", "644", "MACHINE=from-etc\nCONCH_ENDPOINTS=127.0.0.1:1\n")
+	r := s.start(`mount --bind environment /etc/environment; exec "$@" 7</dev/null`,
+		binary, "cron", "--crontab-name=shop", "cron.d", endpointsFlag(site.cluster))
 
 	var command, guard, session, call int
 	var token string
@@ -152,8 +156,14 @@ func TestFilesVariablesReachNoProcessOfRoot(t *testing.T) {
 		if strings.Contains(env, "\x00MARK=") || strings.Contains(env, "\x00PATH="+s.dir) {
 			t.Errorf("root's process %d has the environment %q, want no variable of the file", pid, env)
 		}
+		if strings.Contains(env, "MACHINE=") {
+			t.Errorf("root's process %d has the environment %q, want no variable of /etc/environment", pid, env)
+		}
 	}
 	r.awaitLog(t, "one")
+	waitFor(t, "the variable of /etc/environment in the command", func() bool {
+		return strings.Contains(fileText(fmt.Sprintf("/proc/%d/environ", command)), "MACHINE=from-etc")
+	})
 	if target, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/7", command)); err == nil {
 		t.Errorf("the command has the scheduler's descriptor for %s, want it closed", target)
 	}
