@@ -66,13 +66,17 @@ func selectJobs(s *jobindex.Snapshot, q *Request) ([]*jobindex.Job, map[string]i
 	return slices.Concat(byRank...), counts
 }
 
-// jobMatches reports whether each word occurs in the job's name, its state, its problem or its last host. The words are in lower case.
+// jobMatches reports whether each word occurs in the job's name, its file and line, its state, its problem or its last host. The words are
+// in lower case.
 func jobMatches(j *jobindex.Job, state jobrecord.State, now time.Time, words []string) bool {
 	stateWord := state.String()
 	if state == jobrecord.StateNew {
 		stateWord = "never run" // as in files/jobmarks.js
 	}
 	text := j.Name + " " + stateWord + " " + j.Problem(now)
+	if j.Invalid == nil {
+		text += " " + j.Coverage.Position
+	}
 	if j.Invalid == nil && j.Last() != nil {
 		text += " " + j.Last().Host
 	}

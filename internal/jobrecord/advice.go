@@ -31,7 +31,9 @@ func (s *Summary) Advise(now time.Time, running bool) (a Advice) {
 			a.AllowJobs = "name each job under the path of the replica's identity, or give the replica a credential that allows the job"
 		}
 	}
-	if s.Coverage.Disagrees {
+	if s.Coverage.ForeignHost != "" {
+		a.AlignReplicas = "give each crontab its own --crontab-name"
+	} else if s.Coverage.Disagrees {
 		a.AlignReplicas = "give all replicas the same crontab"
 	}
 	isOverdue, isFailing := s.IsOverdue(now), s.IsFailing(running)

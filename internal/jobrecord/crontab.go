@@ -1,7 +1,9 @@
 package jobrecord
 
 import (
+	"cmp"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -37,18 +39,45 @@ func ShortenPosition(position string) string {
 	}, position)
 }
 
-// WithStandbys returns the listings as they apply to a job with the record r. Every replica of a named crontab counts for all jobs of
-// that crontab, whatever its version, so that a deploy causes no warning.
-func WithStandbys(listings []*Listing, r *Record, job string) []*Listing {
+// FindReplicas returns the live replicas of a job with the record r, in the order of their hosts. listings are all those under the job's
+// ListingPrefix. Every replica of a named crontab counts for all jobs of that crontab, whatever its version, so that a deploy causes no
+// warning.
+func FindReplicas(listings []*Listing, r *Record, job string, now time.Time) ([]Replica, Coverage) {
 	if !IsInCrontab(r) {
-		return listings
+		return findListed(listings, job, now)
 	}
 	_, base := SplitName(job)
 	views := make([]*Listing, len(listings))
 	for i, l := range listings {
 		views[i] = l.coveringCrontabJob(base)
 	}
-	return views
+	replicas, c := findListed(views, job, now)
+	c.Position = cmp.Or(c.Position, ShortenPosition(r.notes.Position))
+	for _, l := range listings {
+		if l.Stopped.IsZero() && !l.ForeignDue.IsZero() && l.ForeignDue.Before(now) {
+			c.ForeignHost = cmp.Or(l.Host, "an unknown host")
+		}
+	}
+	return replicas, c
+}
+
+// IsForeign reports whether a standby has a wholly different crontab than the holder among others: they share neither the name nor the
+// program of a line. It returns false while that is unknown.
+func IsForeign(standby *Listing, others []*Listing) bool {
+	holder := findHolder(others)
+	if standby.HolderToken != 0 || holder == nil || !holder.Stopped.IsZero() {
+		return false
+	}
+	programs := map[string]bool{}
+	for _, line := range holder.Jobs {
+		programs[line.Program] = true
+	}
+	for base, line := range standby.Jobs {
+		if holder.covers(base) || programs[line.Program] || line.Program == "" {
+			return false
+		}
+	}
+	return !programs[""] && len(standby.Jobs) > 0
 }
 
 // coveringCrontabJob returns the listing, or a copy that has a job of the replica's named crontab although its version lacks the line.

@@ -31,6 +31,13 @@ func SetLine(r *Record, line Line) bool {
 	return isChanged
 }
 
+// SetPosition records the file and the number of the job's line, and reports whether the record has changed.
+func SetPosition(r *Record, position string) bool {
+	old := r.notes.Position
+	r.notes.Position = ShortenPosition(position)
+	return r.notes.Position != old
+}
+
 // Succession names the vanished jobs of which a new job may be an edit. The new job waits until their records are gone.
 type Succession struct {
 	WaitsFor []string `json:"waits_for"`

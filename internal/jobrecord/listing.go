@@ -3,6 +3,7 @@ package jobrecord
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -69,6 +70,8 @@ type Listing struct {
 	Crontab *ListedLine `json:"crontab,omitempty"`
 	// HolderToken is the fencing token with which the replica holds the lock of its named crontab, or 0.
 	HolderToken uint64 `json:"holder_token,omitempty"`
+	// ForeignDue is the first due time that a standby leaves out because [IsForeign] is true for it, or zero.
+	ForeignDue time.Time `json:"foreign_due,omitzero"`
 }
 
 // ListedLine describes a replica's line for one job.
@@ -79,6 +82,8 @@ type ListedLine struct {
 	AllowsRun   bool   `json:"allow_run,omitempty"`
 	// Position is the file and the number of a line in a named crontab, as in "/etc/conch.crontab:12".
 	Position string `json:"position,omitempty"`
+	// Program is the [Line.Program] of a line in a named crontab. It is empty until the replica has computed it.
+	Program string `json:"program,omitempty"`
 }
 
 // ParseListing decodes the value of a key. It returns nil for a key that no replica has written. session is the key's owner, or 0.
@@ -109,12 +114,14 @@ type Coverage struct {
 	IsEmpty   bool // no replica is listed, and none has left within MaxRestartTime
 	IsAlone   bool // one replica is listed, and none has left within MaxRestartTime
 	Disagrees bool // two replicas have had different lines for longer than maxDeployTime
+	// ForeignHost is the host of a standby that has missed a due time because it has another crontab under the same name, or is empty.
+	ForeignHost string
 	// Position is the job's file and line if its crontab is named, and otherwise empty. It has only printable characters.
 	Position string
 }
 
-// FindReplicas returns the live replicas of a job in the order of their hosts. listings are all those under the job's ListingPrefix.
-func FindReplicas(listings []*Listing, job string, now time.Time) (replicas []Replica, c Coverage) {
+// findListed is [FindReplicas] for the replicas that list the job.
+func findListed(listings []*Listing, job string, now time.Time) (replicas []Replica, c Coverage) {
 	_, base := SplitName(job)
 	var hasLeft bool
 	var settledHash string
@@ -180,6 +187,8 @@ func (s *Summary) DescribeCoverage(now time.Time) string {
 	switch {
 	case s.LacksReplica(now):
 		return "has no live replica"
+	case s.Coverage.ForeignHost != "":
+		return fmt.Sprintf("shares its --crontab-name with another crontab on %q, whose lines do not run", s.Coverage.ForeignHost)
 	case s.LacksStandby(now):
 		return "has lost a replica, and has only one left"
 	case s.Coverage.Disagrees:

@@ -29,7 +29,7 @@ func TestCoverageFollowsListings(t *testing.T) {
 		"a long stop":           {[]*Listing{stopped(time.Minute)}, 0, Coverage{IsEmpty: true}},
 		"the other has stopped": {[]*Listing{live("a", day), stopped(time.Second)}, 1, Coverage{}},
 	} {
-		if replicas, got := FindReplicas(c.listings, "db/backup", friday); len(replicas) != c.replicas || got != c.want {
+		if replicas, got := findListed(c.listings, "db/backup", friday); len(replicas) != c.replicas || got != c.want {
 			t.Errorf("%s: got %d replicas and %+v, want %d and %+v", name, len(replicas), got, c.replicas, c.want)
 		}
 	}
@@ -79,7 +79,7 @@ func FuzzParseListing(f *testing.F) {
 		if l == nil {
 			return
 		}
-		replicas, _ := FindReplicas([]*Listing{l}, "backup", friday)
+		replicas, _ := findListed([]*Listing{l}, "backup", friday)
 		for _, r := range replicas {
 			if _, err := r.LineSince.MarshalJSON(); err != nil || len(r.Host+r.LineHash) > maxTextBytes+maxLineHashBytes {
 				t.Errorf("the replica is %+v, want short texts and a time that JSON can hold", r)

@@ -57,7 +57,7 @@ func TestJobWarnsWhileItHasOneOfTwoReplicas(t *testing.T) {
 		NoteNeed(&r, NeedsTwo)
 		NoteNeed(&r, c.need)
 		summary, _ := Summarize(reparse(t, r))
-		_, summary.Coverage = FindReplicas(c.listings, "db/backup", friday)
+		_, summary.Coverage = findListed(c.listings, "db/backup", friday)
 		if got := summary.State(friday.Add(time.Hour), false); got != c.want {
 			t.Errorf("%s: the state is %v, want %v", name, got, c.want)
 		}

@@ -181,7 +181,7 @@ func TestNamedCrontabOfVersion180KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 	}
 	now := want.Started.Add(time.Minute)
 	summary, _ := Summarize(r)
-	_, summary.Coverage = FindReplicas([]*Listing{listing}, "team/web/named", now)
+	_, summary.Coverage = findListed([]*Listing{listing}, "team/web/named", now)
 	if !summary.LacksStandby(now) {
 		t.Error("LacksStandby = false, want true for a job that needs a standby and has one replica")
 	}
@@ -191,7 +191,7 @@ func TestNamedCrontabOfVersion180KeepsItsFieldsAndTheirMeaning(t *testing.T) {
 func TestRemovedJobInListingOfVersion180CountsAsRestart(t *testing.T) {
 	listing := ParseListing([]byte(`{"jobs":{},"removed":{"report":"2027-01-10T01:12:32Z"}}`), 1)
 	now := time.Date(2027, time.January, 10, 1, 12, 40, 0, time.UTC)
-	if _, coverage := FindReplicas([]*Listing{listing}, "report", now); coverage.IsEmpty {
+	if _, coverage := findListed([]*Listing{listing}, "report", now); coverage.IsEmpty {
 		t.Error("the job has no replica 8 s after its line was removed, want the replica to count as restarting")
 	}
 }

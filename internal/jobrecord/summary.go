@@ -132,6 +132,7 @@ func shortenFailure(f *Failure) *Failure {
 // shortenNotes returns the parts of the notes that monitoring reads.
 func shortenNotes(n notes) notes {
 	short := notes{Overdue: n.Overdue, Listed: n.Listed, NeedsStandby: n.NeedsStandby, IsInCrontab: n.IsInCrontab}
+	short.Position = strings.Clone(ShortenPosition(n.Position))
 	if jobs := n.Succession.WaitsFor; len(jobs) > 0 {
 		short.Succession.WaitsFor = []string{clonePrefix(strings.Join(jobs, ", "), maxPositionBytes)}
 	}

@@ -5,10 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/internal/bounds"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk/once"
 	"github.com/conch-lock/conch/testkit/memcell"
 	"github.com/conch-lock/conch/testkit/programs"
@@ -191,4 +193,31 @@ func TestNotifyWithPrefixLeavesOutLocksOfOtherTeams(t *testing.T) {
 		{What: "node", Name: "n2", Text: "node"},
 	}})
 	expectMessages(t, "with a prefix", executeWith(c, nil, "jobs", "notify", "a/", "--", "cat"), "warning: own\nwarning: node\n")
+}
+
+func TestNotifySendsOneMessageForReplicasOfNamedCrontab(t *testing.T) {
+	c := clitest.NewCell(t)
+	putJobs := func(isListed bool) {
+		schedule, err := once.ParseCron("@yearly", time.UTC)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, job := range []string{"shop/web/a", "shop/web/b", "shop/web/c"} {
+			var r once.Record
+			jobrecord.Declare(&r, schedule, time.Now())
+			jobrecord.SetInCrontab(&r, true)
+			if isListed {
+				jobrecord.NoteListed(&r, time.Now())
+			}
+			value, _ := r.Encode()
+			c.Put(once.Key(job), string(value), 0)
+		}
+	}
+	const others = "; the same replicas run 2 other jobs of its crontab|shop/web/a "
+	putJobs(true)
+	expectMessages(t, "without a replica", notifyIn(t, c, 1, "chat"), "job shop/web/a has no live replica"+others+"warning\n")
+	expectMessages(t, "the next pass", notifyIn(t, c, 2, "chat"), "")
+	putJobs(false)
+	expectMessages(t, "after the repair", notifyIn(t, c, 3, "chat"), "job shop/web/a no longer has a warning"+others+"new\n")
+	expectMessages(t, "the next pass", notifyIn(t, c, 4, "chat"), "")
 }

@@ -42,13 +42,15 @@
 // derives the missing names, but that guarantee does not depend on them:
 //
 //  1. The replicas queue for the crontab's lock, and only its holder has workers (standby.go). A call records its run only while its
-//     replica is the holder.
+//     replica is the holder. A replica without jobs leaves the queue.
 //  2. The holder starts no run before its due time on the cluster's clock. It runs a due time from before its term only if the job's
 //     record shows that the job was installed for it (term.go).
 //  3. After a takeover or an edit, the holder pairs the new names with the vanished records (pairing.go), and declares them. It then
 //     deletes each vanished record under its job's lock, and passes its history to a unique match (sweeper.go). A new job waits only
 //     for its own matches.
 //  4. A line that uses flock waits for the runs of earlier holders that may hold its file on another machine (flockwait.go).
+//
+// A file means what it means to cron. differences.go has the notes of conch cron --check about the exceptions.
 //
 // # Requests
 //

@@ -4,17 +4,27 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/clusterurl"
 	"github.com/conch-lock/conch/internal/issuerprobe"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 )
 
-// IsDenial reports whether the cluster has definitely rejected a credential or a name. An outage is no denial, and neither is an
-// unreadable credential, or an issuer that the node cannot reach.
+// IsDenial reports whether this replica can never work without a change: the cluster has definitely rejected a credential or a name,
+// most nodes have another cluster key, or the records contradict the file. An outage is no denial, and neither is an unreadable
+// credential, or an issuer that the node cannot reach.
 func IsDenial(err error) bool {
+	if unreachable, ok := errors.AsType[*sdk.UnreachableError](err); ok && errors.Is(err, clusterurl.ErrWrongKey) {
+		isOutage := func(a sdk.Attempt) bool { return !errors.Is(a.Err, clusterurl.ErrWrongKey) }
+		return 2*len(slices.DeleteFunc(slices.Clone(unreachable.Attempts), isOutage)) > len(unreachable.Attempts)
+	}
+	if errors.Is(err, errZoneMoved) {
+		return true
+	}
 	var response *sdk.Error
 	return errors.As(err, &response) && !errors.Is(err, issuerprobe.ErrFetchFailed) &&
 		(response.Is(sdk.ErrUnauthenticated) || response.Is(sdk.ErrPermissionDenied))

@@ -43,14 +43,18 @@ func hashesOf(job *Job) jobrecord.Line {
 	if job.Crontab == "" {
 		return jobrecord.Line{}
 	}
-	hash := func(words ...string) string {
-		return hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Schedule.Cron(), words))
-	}
 	files := job.FlockFiles()
 	for i, file := range files {
 		files[i] = hashLine(job.Crontab, file)
 	}
-	return jobrecord.Line{Text: hash(job.Command, job.Input), Program: hash(programOf(job.Command)), Flock: strings.Join(files, " ")}
+	return jobrecord.Line{
+		Text: hashWords(job, job.Command, job.Input), Program: hashWords(job, programOf(job.Command)), Flock: strings.Join(files, " "),
+	}
+}
+
+// hashWords returns the hash of a job's user and schedule, and of words of its line.
+func hashWords(job *Job, words ...string) string {
+	return hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Schedule.Cron(), words))
 }
 
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.

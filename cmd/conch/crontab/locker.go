@@ -89,13 +89,13 @@ func (l SessionLocker) acquire(ctx context.Context, conn Connection, onQueued fu
 	if err != nil {
 		return nil, err
 	}
-	lock, err := session.TryLock(limited, l.Crontab, sdk.WithLabels(labels))
+	lock, err := session.TryLock(limited, l.Crontab, sdk.WithLabels(labels), sdk.BesideLeader())
 	var rejection *sdk.Error
 	if !errors.Is(err, sdk.ErrHeld) || !errors.As(err, &rejection) {
 		return lock, err
 	}
 	onQueued(cmp.Or(rejection.HolderLabels["host"], "another machine"))
-	return session.Lock(ctx, l.Crontab, sdk.WithLabels(labels))
+	return session.Lock(ctx, l.Crontab, sdk.WithLabels(labels), sdk.BesideLeader())
 }
 
 // explainDenial adds a name under the identity's path to an error that denies the crontab's name.
@@ -149,7 +149,7 @@ func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64
 	ctx, cancel := context.WithTimeout(ctx, h.conn.Timeout)
 	defer cancel()
 	session, key := h.lock.Session(), once.Key(job)
-	lock, err := session.TryLock(ctx, job, sdk.WithLabels(map[string]string{run.CallLabel: "removal"}))
+	lock, err := session.TryLock(ctx, job, sdk.WithLabels(map[string]string{run.CallLabel: "removal"}), sdk.BesideLeader())
 	if errors.Is(err, sdk.ErrHeld) {
 		return false, nil
 	}

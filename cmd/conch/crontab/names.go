@@ -1,7 +1,6 @@
 package crontab
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -79,10 +78,7 @@ func (p *parser) addUnlabeledJob(job Job, generatedLabel string) error {
 // NameJobs names the jobs of a named crontab that have no "# conch:" comment. jobs are the results of [ParseSource], in the order of the
 // files. An error starts with the file and the line, unless it concerns the whole crontab.
 func NameJobs(jobs []Job) error {
-	switch {
-	case len(jobs) == 0:
-		return errors.New("the crontab has no jobs: add a line or, to retire its last job, stop conch cron and use conch jobs rm")
-	case len(jobs) > MaxJobs:
+	if len(jobs) > MaxJobs {
 		return fmt.Errorf("the crontab has more than %d jobs: split it, and run one conch cron for each part", MaxJobs)
 	}
 	taken := map[string]*Job{}

@@ -92,10 +92,9 @@ func TestCommentsLabelJobs(t *testing.T) {
 
 func TestNamedCrontabIsRejected(t *testing.T) {
 	for text, want := range map[string]string{
-		"# nothing\n":                                        "has no jobs",
-		"# conch: db/dump\n@daily dump":                      "without a slash",
-		"# conch: a\n@daily dump\n# conch: a\n@daily other":  "already used",
-		"@reboot dump":                                       "@reboot",
+		"# conch: db/dump\n@daily dump":                     "without a slash",
+		"# conch: a\n@daily dump\n# conch: a\n@daily other": "already used",
+		"@reboot dump": "@reboot",
 		strings.Repeat("@daily dump\n", MaxJobs+1):           "more than 1000 jobs",
 		"# conch: a\n@daily conch once shop/web/a -- ./dump": "already holds its own lock",
 	} {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conch-lock/conch/cmd/conch/cronmail"
 	"github.com/conch-lock/conch/cmd/conch/report"
 )
 
@@ -121,16 +120,11 @@ func (n *notifier) sendFailure(address string, jobs []jobReport, outlook string)
 	n.scheduler.Mailer.Send(failing[0].job, address, "this machine could not run "+report.Count(len(failing), "job"), text.String())
 }
 
-// groupByAddress returns the jobs of each address in MAILTO. It leaves out the jobs whose mail this machine cannot send.
+// groupByAddress returns the jobs of each recipient.
 func groupByAddress(jobs []jobReport) map[string][]jobReport {
 	byAddress := map[string][]jobReport{}
 	for _, j := range jobs {
-		if slices.ContainsFunc(j.job.Unsupported, func(u Unsupported) bool { return u.IsAboutMail }) {
-			continue
-		}
-		mailTo, _ := j.job.Variable("MAILTO")
-		recipients, _ := cronmail.ParseRecipients(mailTo) // An invalid list is an unsupported setting.
-		for _, address := range slices.Compact(slices.Sorted(slices.Values(recipients))) {
+		for _, address := range slices.Compact(slices.Sorted(slices.Values(j.job.Recipients()))) {
 			byAddress[address] = append(byAddress[address], j)
 		}
 	}

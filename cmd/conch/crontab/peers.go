@@ -12,7 +12,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// This file lets a publisher watch the listings of the other replicas, from which it concludes how many replicas each job needs.
+// This file lets a publisher watch the listings of the other replicas, from which it concludes how many replicas each job needs, and
+// whether its crontab is foreign to its name.
 
 // watchPeers keeps a watch beside each key of a session.
 func (p *publisher) watchPeers(s *listingSession) {
@@ -48,7 +49,7 @@ func (p *publisher) keepWatching(ctx context.Context, s *listingSession, ownKey 
 
 var errTooManyListings = errors.New("there are too many listings")
 
-// followListings calls updateNeeds after each change of the listings that have the prefix of ownKey, until an error occurs.
+// followListings calls reviewListings after each change of the listings that have the prefix of ownKey, until an error occurs.
 func (p *publisher) followListings(ctx context.Context, s *listingSession, ownKey string) error {
 	keys, listings := sdk.Prefix(strings.TrimSuffix(ownKey, p.id)), map[string]*jobrecord.Listing{}
 	apply := func(kv sdk.KeyValue) {
@@ -72,7 +73,7 @@ func (p *publisher) followListings(ctx context.Context, s *listingSession, ownKe
 			revision = page.Revision
 		}
 	}
-	p.updateNeeds(ownKey, listings, time.Now().Add(s.clockOffset))
+	p.reviewListings(ctx, ownKey, listings, time.Now().Add(s.clockOffset))
 	for batch, err := range s.Connection.Client.Watch(ctx, keys, sdk.FromRevision(revision+1)) {
 		if err != nil {
 			return err
@@ -83,19 +84,46 @@ func (p *publisher) followListings(ctx context.Context, s *listingSession, ownKe
 		if len(listings) > jobrecord.MaxListings {
 			return errTooManyListings
 		}
-		p.updateNeeds(ownKey, listings, time.Now().Add(s.clockOffset))
+		p.reviewListings(ctx, ownKey, listings, time.Now().Add(s.clockOffset))
 	}
 	return nil
 }
 
-// updateNeeds updates the conclusions about the jobs in the replica's own listing. listings are by key.
-func (p *publisher) updateNeeds(ownKey string, listings map[string]*jobrecord.Listing, cluster time.Time) {
+// reviewListings draws the replica's conclusions from the listings, which are by key.
+func (p *publisher) reviewListings(ctx context.Context, ownKey string, listings map[string]*jobrecord.Listing, cluster time.Time) {
 	own := listings[ownKey]
 	if own == nil || !own.Stopped.IsZero() {
 		return
 	}
 	others := slices.DeleteFunc(slices.Collect(maps.Values(listings)), func(l *jobrecord.Listing) bool { return l == own })
-	path := jobrecord.ListedPath(ownKey)
+	p.updateNeeds(jobrecord.ListedPath(ownKey), own, others, cluster)
+	if isForeign := jobrecord.IsForeign(own, others); isForeign == own.ForeignDue.IsZero() {
+		select {
+		case p.isForeign <- isForeign:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// noteForeign records whether the replica stands by behind a wholly different crontab.
+func (p *publisher) noteForeign(isForeign bool) {
+	if !isForeign {
+		p.foreignDue = time.Time{}
+	}
+	if !isForeign || !p.foreignDue.IsZero() {
+		return
+	}
+	p.roster.cfg.Inform("warning: no line of this crontab runs, because a wholly different crontab has the same name: " +
+		"unless this one replaces it, give each its own --crontab-name")
+	for _, line := range p.lines {
+		if due := line.job.Schedule.Period(time.Now()).End; p.foreignDue.IsZero() || due.Before(p.foreignDue) {
+			p.foreignDue = due
+		}
+	}
+}
+
+// updateNeeds updates the conclusions about the jobs in the replica's own listing, which are under path.
+func (p *publisher) updateNeeds(path string, own *jobrecord.Listing, others []*jobrecord.Listing, cluster time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	isChanged := false

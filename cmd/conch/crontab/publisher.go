@@ -35,11 +35,10 @@ var (
 
 // listedLine is what a publisher knows about a job.
 type listedLine struct {
-	text      string // see lineText
-	hash      string // empty until it is computed
-	since     time.Time
-	allowsRun bool
-	position  string // empty unless the crontab is named
+	text  string // see lineText
+	hash  string // of the text or, in a named crontab, of the program; empty until it is computed
+	since time.Time
+	job   *Job
 }
 
 // listedFile is the scheduler's message to a publisher.
@@ -55,6 +54,9 @@ type publisher struct {
 	ctx    context.Context
 	stop   context.CancelCauseFunc
 	files  chan listedFile // holds only the latest file
+	// isForeign receives the results of [jobrecord.IsForeign] for this replica; see peers.go.
+	isForeign  chan bool
+	foreignDue time.Time // see [jobrecord.Listing.ForeignDue]
 
 	job      *Job                  // any job of the group, for its connection settings
 	lines    map[string]listedLine // by the name of the job
@@ -80,7 +82,7 @@ type listingSession struct {
 
 func newPublisher(r *SessionRoster) *publisher {
 	p := &publisher{
-		roster: r, id: rand.Text(), files: make(chan listedFile, 1),
+		roster: r, id: rand.Text(), files: make(chan listedFile, 1), isForeign: make(chan bool),
 		removed: map[string]time.Time{}, rejected: map[string]time.Time{}, needs: map[string]jobrecord.Need{},
 	}
 	p.ctx, p.stop = context.WithCancelCause(context.Background())
@@ -115,6 +117,8 @@ func (p *publisher) run() {
 		select {
 		case f := <-p.files:
 			p.updateLines(f)
+		case isForeign := <-p.isForeign:
+			p.noteForeign(isForeign)
 		case <-lost:
 		case <-retry:
 		case <-p.ctx.Done():
@@ -150,10 +154,7 @@ func (p *publisher) updateLines(f listedFile) {
 		if text := lineText(&job); text != line.text {
 			line = listedLine{text: text, since: now}
 		}
-		line.allowsRun = job.AllowRun
-		if job.Crontab != "" {
-			line.position = jobrecord.ShortenPosition(job.Position())
-		}
+		line.job = &job
 		p.lines[job.Name] = line
 	}
 	for name := range old {
@@ -169,17 +170,19 @@ func (p *publisher) updateLines(f listedFile) {
 
 // hashLines computes the missing hashes, and reports whether there were any.
 func (p *publisher) hashLines() (isChanged bool) {
-	if p.job.Crontab != "" {
-		if p.crontab.hash == "" {
-			p.crontab.hash, isChanged = hashLine(p.job.Crontab, p.crontab.text), true
-		}
-		return isChanged
+	if p.job.Crontab != "" && p.crontab.hash == "" {
+		p.crontab.hash, isChanged = hashLine(p.job.Crontab, p.crontab.text), true
 	}
 	for name, line := range p.lines {
-		if line.hash == "" && p.ctx.Err() == nil {
-			line.hash, isChanged = hashLine(name, line.text), true
-			p.lines[name] = line
+		switch {
+		case line.hash != "" || p.ctx.Err() != nil:
+			continue
+		case p.job.Crontab != "":
+			line.hash = hashWords(line.job, programOf(line.job.Command))
+		default:
+			line.hash = hashLine(name, line.text)
 		}
+		p.lines[name], isChanged = line, true
 	}
 	return isChanged
 }
@@ -276,6 +279,9 @@ func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time)
 	if p.job.Crontab != "" {
 		own.Crontab = &jobrecord.ListedLine{Hash: p.crontab.hash, SinceMillis: onCluster(p.crontab.since).UnixMilli()}
 	}
+	if !p.foreignDue.IsZero() {
+		own.ForeignDue = onCluster(p.foreignDue)
+	}
 	if !stopped.IsZero() {
 		own.Stopped = onCluster(stopped)
 	}
@@ -293,7 +299,10 @@ func (p *publisher) encodeListings(clockOffset time.Duration, stopped time.Time)
 	for name, line := range p.lines {
 		l, base := listingOf(name)
 		listed := *cmp.Or(own.Crontab, &jobrecord.ListedLine{Hash: line.hash, SinceMillis: onCluster(line.since).UnixMilli()})
-		listed.AllowsRun, listed.Position = line.allowsRun, line.position
+		listed.AllowsRun = line.job.AllowRun
+		if own.Crontab != nil {
+			listed.Position, listed.Program = jobrecord.ShortenPosition(line.job.Position()), line.hash
+		}
 		l.Jobs[base] = listed
 	}
 	for name, at := range p.removed {

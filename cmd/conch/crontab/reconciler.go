@@ -25,13 +25,14 @@ type loadedFile struct {
 	isRejected bool    // the jobs belong to an earlier version of the file
 	// unsupported has the first Unsupported.Cause of each job, by name. An order keeps its Job until the line changes, so it may be older.
 	unsupported map[string]string
+	positions   map[string]string // the file and the line of each job, by name; they may be newer too
 	denied      map[string]bool   // the names of the jobs that the cluster denies to this replica
 	denials     map[string]string // the result of denialCauses
 }
 
 // add appends the current order of a job.
 func (f *loadedFile) add(o order, job *Job) {
-	f.jobs = append(f.jobs, o)
+	f.jobs, f.positions[job.Name] = append(f.jobs, o), job.Position()
 	if len(job.Unsupported) > 0 {
 		f.unsupported[job.Name] = job.Unsupported[0].Cause
 	}
@@ -105,7 +106,8 @@ func (c *reconciler) reconcile(o order) {
 		cause := cmp.Or(c.file.denials[o.job.Name], c.file.unsupported[o.job.Name])
 		isNoted := jobrecord.SetUnsupported(r, c.host, cause, cluster, visitInterval)
 		isListingNoted := c.roster.Reconcile(o.job, r, cluster)
-		return o.explainLoss(r) || isReplaced || isNoted || isListingNoted
+		isMoved := o.term != nil && jobrecord.SetPosition(r, c.file.positions[o.job.Name])
+		return o.explainLoss(r) || isReplaced || isNoted || isListingNoted || isMoved
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"maps"
 	"math"
 	"os"
@@ -83,13 +84,13 @@ type scheduledJob struct {
 }
 
 // Run calls the jobs until a signal asks it to stop, and then waits for the running commands. It returns 0, or the signal that it
-// has forwarded to those commands because the request was repeated. It returns an error if the cluster denies every job at the start.
+// has forwarded to those commands because the request was repeated. It returns an error if [IsDenial] is true for every job
+// at the start.
 func (s *Scheduler) Run() (syscall.Signal, error) {
 	s.running, s.slots = map[int]*Job{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
 	s.id, s.reconciler = rand.Text(), newReconciler(s.Host, s.Roster)
 	s.workers.Go(s.reconciler.run)
 	notifier := s.startNotifier()
-	s.startStandby()
 	timer := time.NewTimer(s.tick())
 	defer timer.Stop()
 	for {
@@ -100,7 +101,7 @@ func (s *Scheduler) Run() (syscall.Signal, error) {
 			if _, atStart := s.health.denials(); atStart != nil {
 				s.stop()
 				notifier.notifyOfExit()
-				return 0, atStart
+				return 0, fmt.Errorf("exiting, because no job can run: %w", atStart)
 			}
 			timer.Reset(s.tick())
 		case e := <-s.lockEvents():
@@ -131,13 +132,17 @@ func isStopRequest(sig os.Signal) bool {
 // tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
 func (s *Scheduler) tick() time.Duration {
 	jobs, isRejected := s.Load()
+	s.updateRole(jobs)
 	if s.term != nil {
 		jobs = s.term.withToken(jobs)
 	}
 	s.health.setJobs(jobs)
 	denied, _ := s.health.denials()
 	s.Roster.SetJobs(jobs, denied)
-	file := loadedFile{isRejected: isRejected, unsupported: map[string]string{}, denied: denied, denials: denialCauses(jobs, denied)}
+	file := loadedFile{
+		isRejected: isRejected, unsupported: map[string]string{}, positions: map[string]string{},
+		denied: denied, denials: denialCauses(jobs, denied),
+	}
 	now := time.Now()
 	switch {
 	case s.standby != nil:
@@ -223,8 +228,8 @@ func (s *Scheduler) update(j *scheduledJob, job *Job, g *group, now time.Time) {
 	select {
 	case untaken := <-j.orders: // The new order replaces the order that the worker has not taken yet.
 		if untaken.isNewDue && j.order.isNewDue {
-			s.Warn("%s: not called for %s, because an earlier call has not ended: limit the job's runs with --at-most",
-				report.Escape(job.Name), s.Messages.FormatTime(untaken.due))
+			s.Warn("%s: not called for %s, because an earlier call has not ended: %s",
+				report.Escape(job.Name), s.Messages.FormatTime(untaken.due), job.overrunRemedy())
 		}
 		j.order.isNewDue = j.order.isNewDue || untaken.isNewDue
 	default:

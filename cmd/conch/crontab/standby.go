@@ -23,9 +23,9 @@ type standby struct {
 	cancel context.CancelFunc
 	events chan lockEvent
 
-	group    *group // nil before the first tick
-	jobs     []Job
-	lastTick time.Time
+	group *group
+	jobs  atomic.Pointer[[]Job]
+	noted time.Time // the time of the last noteLeftOut
 	// failingSince is from when the replica may have been unable to reach the lock, or zero while it is in the queue.
 	failingSince time.Time
 	reported     string // the failure that was logged last
@@ -38,14 +38,27 @@ type lockEvent struct {
 	err    error
 }
 
-// startStandby queues for the lock, if the crontab is named.
-func (s *Scheduler) startStandby() {
-	if s.Locker == nil {
-		return
+// updateRole makes the replica of a named crontab queue for the lock while it has jobs. Without jobs, it leaves the lock and the records
+// to the other replicas, so that a failed mount retires nothing.
+func (s *Scheduler) updateRole(jobs []Job) {
+	switch hasRole := s.standby != nil || s.term != nil; {
+	case s.Locker == nil:
+	case len(jobs) > 0 && !hasRole:
+		s.startStandby(jobs)
+	case len(jobs) == 0 && hasRole:
+		s.Warn("warning: the crontab has no jobs, so this replica runs none, and its jobs alert unless another replica has them: " +
+			"to retire a job, use conch jobs rm")
+		s.endStandby()
+		s.endWorkers()
 	}
-	b := &standby{events: make(chan lockEvent)}
+}
+
+// startStandby queues for the lock.
+func (s *Scheduler) startStandby(jobs []Job) {
+	b := &standby{events: make(chan lockEvent), group: newGroup(s.Open(&jobs[0]))}
+	b.jobs.Store(&jobs)
 	b.ctx, b.cancel = context.WithCancel(context.Background())
-	s.standby = b
+	s.standby, s.lastTick = b, time.Time{}
 	s.workers.Go(func() { b.queue(s.Locker) })
 }
 
@@ -60,7 +73,7 @@ func (b *standby) queue(locker Locker) {
 		}
 	}
 	for b.ctx.Err() == nil {
-		hold, err := locker.Acquire(b.ctx, func(holder string) { send(lockEvent{holder: holder}) })
+		hold, err := b.acquire(locker, func(holder string) { send(lockEvent{holder: holder}) })
 		if err == nil {
 			if !send(lockEvent{hold: hold}) {
 				hold.Release()
@@ -74,6 +87,22 @@ func (b *standby) queue(locker Locker) {
 			sleep.For(b.ctx, pollInterval)
 		}
 	}
+}
+
+// acquire is Locker.Acquire for a file that moves no job. The records can change during the wait.
+func (b *standby) acquire(locker Locker, onQueued func(holder string)) (Hold, error) {
+	if err := checkZones(b.ctx, b.group.store, *b.jobs.Load()); err != nil {
+		return nil, err
+	}
+	hold, err := locker.Acquire(b.ctx, onQueued)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkZones(b.ctx, b.group.store, *b.jobs.Load()); err != nil {
+		hold.Release()
+		return nil, err
+	}
+	return hold, nil
 }
 
 // lockEvents returns nil unless the replica stands by.
@@ -99,9 +128,10 @@ func (s *Scheduler) applyLockEvent(e lockEvent) (isHolder bool) {
 		s.noteLockFailure(e.err)
 		return false
 	}
+	s.noteLeftOut(time.Now())
 	b.failingSince, b.reported = time.Time{}, ""
-	for i := range b.jobs {
-		s.health.noteAllowed(&b.jobs[i])
+	for _, job := range *b.jobs.Load() {
+		s.health.noteAllowed(&job)
 	}
 	if e.hold == nil {
 		s.Inform("standing by, because the replica on %s runs the crontab", report.Escape(e.holder))
@@ -119,8 +149,8 @@ func (s *Scheduler) noteLockFailure(err error) {
 	if b.failingSince.IsZero() { // A session notices that it is cut off only at the end of its TTL.
 		b.failingSince = time.Now().Add(-sdk.DefaultTTL)
 	}
-	for i := range b.jobs {
-		s.health.noteFailure(&b.jobs[i], err)
+	for _, job := range *b.jobs.Load() {
+		s.health.noteFailure(&job, err)
 	}
 	cause := s.Messages.DescribeError(err)
 	kind := cause
@@ -144,24 +174,29 @@ func (s *Scheduler) endStandby() {
 // tickStandby is the end of tick for a standby. The reconciler still reports the standby's own problems in the records.
 func (s *Scheduler) tickStandby(jobs []Job, file loadedFile, now time.Time) {
 	b := s.standby
-	if b.group == nil {
-		b.group = newGroup(s.Open(&jobs[0]))
-	}
-	leftOut := 0
 	for i := range jobs {
 		job := &jobs[i]
 		file.add(order{loadedJob: loadedJob{job: job}, group: b.group, lineCtx: b.ctx, isContested: new(atomic.Bool)}, job)
+	}
+	s.reconciler.setFile(file)
+	b.jobs.Store(&jobs)
+	s.noteLeftOut(now)
+}
+
+// noteLeftOut reports the due times whose grace time has ended since the last call, while the standby could not reach the lock.
+func (s *Scheduler) noteLeftOut(now time.Time) {
+	b, leftOut := s.standby, 0
+	for _, job := range *b.jobs.Load() {
 		grace := job.Schedule.Grace
-		if due := job.Schedule.Period(now.Add(-grace)).Begin; b.isFailingFor(due) && due.Add(grace).After(b.lastTick) {
-			s.health.noteLeftOut(job, false)
+		if due := job.Schedule.Period(now.Add(-grace)).Begin; b.isFailingFor(due) && due.Add(grace).After(b.noted) {
+			s.health.noteLeftOut(&job, false)
 			leftOut++
 		}
 	}
 	if leftOut > 0 {
 		s.Warn("this replica could not run %s within the grace time, but another replica may have", report.Count(leftOut, "job"))
 	}
-	s.reconciler.setFile(file)
-	b.jobs, b.lastTick = jobs, now
+	b.noted = now
 }
 
 // isFailingFor reports whether the replica has been unable to reach the lock since a due time.
@@ -169,9 +204,17 @@ func (b *standby) isFailingFor(due time.Time) bool {
 	return !b.failingSince.IsZero() && !due.Before(b.failingSince)
 }
 
-// returnToStandby ends the workers after a loss of the lock. It stops no command, because each run holds the lock of its own job.
+// returnToStandby queues again after a loss of the lock.
 func (s *Scheduler) returnToStandby() {
 	s.Warn("warning: this replica has lost the crontab's lock, and starts no more runs: %s", s.Messages.DescribeError(s.term.hold.Err()))
+	jobs := s.term.latest.Load().jobs
+	s.endWorkers()
+	s.startStandby(jobs)
+	s.standby.failingSince = time.Now().Add(-sdk.DefaultTTL)
+}
+
+// endWorkers ends the term and its workers. It stops no command, because each run holds the lock of its own job.
+func (s *Scheduler) endWorkers() {
 	s.endTerm()
 	for _, j := range s.jobs {
 		j.cancel()
@@ -180,9 +223,7 @@ func (s *Scheduler) returnToStandby() {
 		g.isRetired.Store(true)
 		g.store.Close()
 	}
-	s.jobs, s.groups, s.lastTick = nil, nil, time.Time{}
-	s.startStandby()
-	s.standby.failingSince = time.Now().Add(-sdk.DefaultTTL)
+	s.jobs, s.groups = nil, nil
 }
 
 // endTerm releases the crontab's lock if the replica holds it. The replica's runs continue.

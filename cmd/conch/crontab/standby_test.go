@@ -322,6 +322,16 @@ func TestStandbyThatIsCutOffMailsOnce(t *testing.T) {
 	})
 }
 
+func TestStandbyMailsDueTimeAlthoughOutageEndsBeforeNextTick(t *testing.T) {
+	simulateNamed(t, func(c *fakeCluster) {
+		c.readErr = sdk.ErrUnreachable
+		c.startReplica("web", "MAILTO=ops\n# conch: sync --grace=30s\n"+oldLine, 0)
+		c.expectMails("10m40s")
+		c.set(func() { c.readErr = nil })
+		c.expectMails("12m", "ops: this machine can run its jobs again", "ops: this machine could not run 1 job\nno endpoint")
+	})
+}
+
 func TestDeniedLockEndsReplicaAtItsStart(t *testing.T) {
 	simulateNamed(t, func(c *fakeCluster) {
 		c.denials = map[string]error{c.crontab: errDenied}
@@ -331,4 +341,47 @@ func TestDeniedLockEndsReplicaAtItsStart(t *testing.T) {
 			t.Errorf("Run returned the error %v, want the denial", r.err)
 		}
 	})
+}
+
+func TestEmptyCrontabStopsItsJobsAndKeepsTheirRecords(t *testing.T) {
+	simulateNamed(t, func(c *fakeCluster) {
+		r := c.startReplica("web", "", 0)
+		r.reload(oldLine)
+		c.advanceTo("11m")
+		r.reload("# " + oldLine)
+		c.expectProblem("1h30m", c.nameOf(oldLine), "is late")
+		c.set(func() {
+			if c.holders[c.crontab] != 0 {
+				t.Error("the replica still holds the crontab's lock, want it to leave the lock to others")
+			}
+		})
+		r.reload(oldLine)
+		c.advanceTo("2h11m")
+		c.expectRuns("1s 0 work old in 10m..10m1s", "1s 0 work old in 2h10m..2h10m1s")
+		r.expectLog("the crontab has no jobs", 1)
+		r.expectLog("was suspended", 0)
+	})
+}
+
+func TestReplicaRejectsFileWhoseRecordsWereDeclaredInZoneOfTZ(t *testing.T) {
+	for _, hasHashes := range []bool{false, true} {
+		simulateNamed(t, func(c *fakeCluster) {
+			const declared = "# conch: dump --tz=Asia/Tokyo\n0 2 * * * 1s 0\n"
+			c.startReplica("old", declared, 0).signalAt("1m", syscall.SIGTERM)
+			if !hasHashes {
+				c.forgetHashes(declared)
+			}
+			jobs := c.jobsOf("# conch: dump\n0 2 * * * 1s 0\n")
+			jobs[0].FormerZone = "Asia/Tokyo"
+			r := c.startReplica("new", "", 0)
+			c.set(func() { r.jobs = jobs })
+			c.advanceTo("3h")
+			if !hasHashes {
+				<-r.done
+			}
+			if isRejected := r.err != nil && strings.Contains(r.err.Error(), "CRON_TZ=Asia/Tokyo"); isRejected == hasHashes {
+				t.Errorf("with hashes in the record: %v, Run returned the error %v", hasHashes, r.err)
+			}
+		})
+	}
 }

@@ -152,7 +152,10 @@ func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cl
 	for _, job := range added {
 		job.line = hashesOf(job.Job)
 	}
-	hasHeir := func(old *vanishedJob) bool { _, ok := heirs[old.name]; return ok }
+	hasHeir := func(old *vanishedJob) bool {
+		_, ok := heirs[old.name]
+		return ok
+	}
 	pair(added, slices.DeleteFunc(slices.Clone(vanished), hasHeir), cluster)
 	for _, job := range added {
 		heirs[job.succession().TakesOver] = job.Job

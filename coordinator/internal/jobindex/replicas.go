@@ -1,6 +1,7 @@
 package jobindex
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -122,7 +123,7 @@ func (x *Index) addCoverage(ctx context.Context, s *Snapshot, entries []*entry, 
 	for i, prefix := range prefixOf {
 		if found, isKnown := listings[prefix]; isKnown {
 			j := &s.Jobs[i]
-			_, coverage := jobrecord.FindReplicas(jobrecord.WithStandbys(found, &j.Record, j.Name), j.Name, s.Now)
+			_, coverage := jobrecord.FindReplicas(found, &j.Record, j.Name, s.Now)
 			j.Summary = entries[i].summaryWith(coverage)
 		}
 	}
@@ -147,9 +148,7 @@ func (x *Index) ReadReplicas(ctx context.Context, j Job, now time.Time, parseTim
 	prefix := jobrecord.ListingPrefix(j.Name)
 	byPrefix, _ := x.readListings(ctx, []string{prefix}, parseTime)
 	listings, ok := byPrefix[prefix]
-	if j.Summary != nil {
-		listings = jobrecord.WithStandbys(listings, &j.Record, j.Name)
-	}
-	replicas, _ := jobrecord.FindReplicas(listings, j.Name, now)
+	summary := cmp.Or(j.Summary, &jobrecord.Summary{})
+	replicas, _ := jobrecord.FindReplicas(listings, &summary.Record, j.Name, now)
 	return replicas, ok
 }

@@ -57,6 +57,11 @@ type jobStatus struct {
 	alert string // empty unless the state alerts
 
 	isRunning, isRetrying, isPaused bool
+
+	// These fields are set only for a job of a named crontab.
+	crontab         string // its name, with a final slash
+	coverage        string // see [jobrecord.Summary.DescribeCoverage]
+	hasOtherProblem bool
 }
 
 // statusOf returns the status of a job. For the job that sends the messages, only the problems of its crontab count. Its failures and
@@ -69,7 +74,13 @@ func statusOf(j *report.Job, isSender bool) jobStatus {
 		return status
 	}
 	status.replicaProblems = replicaProblems{
-		s.HasRejectedCrontab(j.Now), s.LacksReplica(j.Now) && !isSender, s.LacksStandby(j.Now), s.Coverage.Disagrees,
+		s.HasRejectedCrontab(j.Now), s.LacksReplica(j.Now) && !isSender, s.LacksStandby(j.Now),
+		s.Coverage.Disagrees || s.Coverage.ForeignHost != "",
+	}
+	if jobrecord.IsInCrontab(&s.Record) {
+		status.crontab, _ = jobrecord.SplitName(j.Name)
+		status.coverage = s.DescribeCoverage(j.Now)
+		status.hasOtherProblem = s.Problem(j.Now, j.Running) != status.coverage || s.IsPausedTooLong(j.Now)
 	}
 	if isSender {
 		status.State, status.alert = jobrecord.StateOK.String(), ""
@@ -101,6 +112,9 @@ type alertChange struct {
 	isReminder      bool
 	isRecorded      bool      // an earlier message has a record
 	record          sentAlert // to be stored after the message
+	// event is equal for the changes that one message reports, or is empty. alike has the changes that this change's message stands for.
+	event string
+	alike []alertChange
 }
 
 // key tells the changes of a pass apart.
@@ -152,6 +166,40 @@ func compareAlert(sent sentAlert, now jobStatus) alertChange {
 	}
 	sent.SuccessMillis, sent.replicaProblems = now.SuccessMillis, now.replicaProblems
 	return alertChange{record: sent}
+}
+
+// findEvent returns the event of a job's change. All lines of a named crontab have the same replicas, so a problem of those is one event,
+// and so is its end.
+func findEvent(change alertChange, sent sentAlert, now jobStatus) string {
+	told := sent
+	told.replicaProblems = now.replicaProblems
+	hadProblem := sent.is(jobrecord.StateWarning) && (sent.LacksReplica || sent.LacksStandby || sent.ReplicasDisagree)
+	switch {
+	case now.crontab == "" || change.text == "":
+	case now.coverage != "" && (!now.hasOtherProblem || (sent.State != "" && compareAlert(told, now).text == "")):
+		return now.crontab + " " + now.coverage
+	case now.alert == "" && !now.isPaused && hadProblem:
+		return now.crontab
+	}
+	return ""
+}
+
+// mergeEvents leaves one message for each event.
+func mergeEvents(messages []alertChange) (merged []alertChange) {
+	first := map[string]int{} // by event
+	for _, m := range messages {
+		if i, isKnown := first[m.event]; isKnown && m.event != "" {
+			merged[i].alike = append(merged[i].alike, m)
+			continue
+		}
+		first[m.event], merged = len(merged), append(merged, m)
+	}
+	for i, m := range merged {
+		if m.alike != nil {
+			merged[i].text += "; the same replicas run " + report.Count(len(m.alike), "other job") + " of its crontab"
+		}
+	}
+	return merged
 }
 
 // completeAlert guesses the details of an alert of which only the state is stored, so that the alert is not repeated. Version 1.5 stored

@@ -142,7 +142,7 @@ func (n *notifier) findJobChanges(ctx context.Context, c *sdk.Client) error {
 		before, hasKeys := sent[name]
 		delete(sent, name)
 		change := compareAlert(before, status)
-		change.name, change.subject = name, j.Coverage.WithPosition(name)
+		change.name, change.subject, change.event = name, j.Coverage.WithPosition(name), findEvent(change, before, status)
 		n.addChange(change, before, hasKeys)
 		if status.alert != "" {
 			n.alertingJobs++
@@ -186,7 +186,7 @@ func (n *notifier) selectMessages() []alertChange {
 		}
 		return 1
 	}
-	messages := slices.SortedStableFunc(slices.Values(n.messages), func(a, b alertChange) int {
+	messages := slices.SortedStableFunc(slices.Values(mergeEvents(n.messages)), func(a, b alertChange) int {
 		return cmp.Or(cmp.Compare(n.unsent[a.key()], n.unsent[b.key()]), cmp.Compare(rank(a), rank(b)))
 	})
 	if left := len(messages) - maxMessagesPerPass; left > 0 {
@@ -248,7 +248,9 @@ func (n *notifier) deliver(ctx context.Context, m alertChange) error {
 	if isMarked {
 		n.keys.clearUnsent(ctx, m.key())
 	}
-	n.keys.write(ctx, m)
+	for _, told := range append(m.alike, m) {
+		n.keys.write(ctx, told)
+	}
 	return nil
 }
 

@@ -30,7 +30,7 @@ func loadReplicas(ctx context.Context, c *sdk.Client, jobs ...*report.Job) error
 		}
 	}
 	for _, j := range jobs {
-		replicas, coverage := jobrecord.FindReplicas(jobrecord.WithStandbys(listings, &j.Record, j.Name), j.Name, j.Now)
+		replicas, coverage := jobrecord.FindReplicas(listings, &j.Record, j.Name, j.Now)
 		j.Replicas, j.Coverage = append([]jobrecord.Replica{}, replicas...), coverage
 	}
 	return nil
