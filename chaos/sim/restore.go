@@ -31,7 +31,7 @@ func backUpLater(w *world) {
 			return holder != nil && m.Sessions().Get(holder.ID.Session) != nil // or it ended already
 		})}
 		b.index, b.term = m.Applied()
-		pinned := m.Snapshot()
+		pinned := m.SnapshotForBackup()
 		defer pinned.Close()
 		for done := false; !done; {
 			var piece []byte

@@ -14,6 +14,7 @@ func (m *Machine) AmendKeys(keys []store.Record) (err error) {
 		return nil
 	}
 	m.Begin()
+	m.tx.KeepHistory() // Compaction depends on the size of the history, and the restored state must not.
 	m.inRevision(func(locks.Step) {
 		for _, key := range keys {
 			_, putErr := m.tx.Put(store.Keys, key.Key, []byte(key.Value), key.Session)

@@ -62,7 +62,7 @@
 // its keys, so that a reader of one key can skip the other chunks (SkipToKey).
 //
 // A snapshot is read in pieces while writes continue. It is copy-on-write: the first change to a row that the snapshot has not
-// reached saves the old row.
+// reached saves the old row. A snapshot for a backup omits most of the history (SnapshotForBackup).
 //
 // A count-only read of a prefix that ends in a slash visits the keys once. From then on the store caches that count, outside of
 // the replicated state.

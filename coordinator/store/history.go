@@ -188,14 +188,9 @@ func (h *history) chunkReader(i int) eventReader {
 		r.tail = parts
 		return r
 	}
-	stored, tail := h.rows.storedChunk(h.closedChunkKey(i))
-	text := h.rows.compressor.text(stored)
-	r := readChunk(h.closedChunks[i].firstRevision, text)
-	if i == 0 && h.truncatedMillis != nil {
-		r = readTruncatedChunk(h.closedChunks[i].firstRevision, *h.truncatedMillis, text)
-	}
-	r.tail = tail
-	return r
+	key := h.closedChunkKey(i)
+	stored, tail := h.rows.storedChunk(key)
+	return readChunkRow(key, h.rows.compressor.text(stored), tail)
 }
 
 // isTemporary reports whether the events of a retained revision are read from a temporary copy of their chunk.

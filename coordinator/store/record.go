@@ -197,6 +197,17 @@ func readTruncatedChunk(revision uint64, millis int64, chunk string) eventReader
 	return eventReader{d: decoder{rest: chunk}, revision: revision, millis: millis, started: true}
 }
 
+// readChunkRow returns a reader for the plain text of a history row; see closedChunkKey.
+func readChunkRow(key, head string, tail chunkParts) eventReader {
+	first := binary.BigEndian.Uint64([]byte(key[1:]))
+	r := readChunk(first, head)
+	if len(key) == truncatedChunkKeyBytes {
+		r = readTruncatedChunk(first, int64(binary.BigEndian.Uint64([]byte(key[chunkKeyBytes:]))), head)
+	}
+	r.tail = tail
+	return r
+}
+
 // next decodes the next event into e. It returns false at the end of the chunk or if the chunk is corrupt. The event's strings
 // share memory with the chunk.
 func (r *eventReader) next(e *Event) bool {

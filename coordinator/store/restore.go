@@ -207,15 +207,13 @@ func (l *loader) loadChunk(key, value string, tail chunkParts) error {
 	if value == "" {
 		return corruptError("a chunk of history without events")
 	}
-	r := readChunk(first, value)
+	r := readChunkRow(key, value, tail)
 	if len(key) == truncatedChunkKeyBytes {
-		millis := int64(binary.BigEndian.Uint64([]byte(key[chunkKeyBytes:])))
 		if l.next != 0 || first > l.s.compacted || value[0]&eventFirst != 0 {
 			return corruptError("a part of revision %d, compacted to %d", first, l.s.compacted)
 		}
-		r, l.s.truncatedMillis = readTruncatedChunk(first, millis, value), &millis
+		l.s.truncatedMillis = new(r.millis)
 	}
-	r.tail = tail
 	if _, err := l.scanEvents(r); err != nil {
 		return err
 	}

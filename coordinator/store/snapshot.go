@@ -30,6 +30,11 @@ type Snapshot struct {
 	valueRest string     // the part of the last row's value that Next has not returned yet
 	valueTail chunkParts // the parts of that value after valueRest
 	rows      uint64     // number of rows written
+
+	lockEventsOnly bool   // see SnapshotForBackup
+	lockEvents     []byte // reusable buffer for the lock events of a chunk
+	omittedBytes   int    // how many bytes of history the current piece has read and omitted
+
 	snapshotProgress
 }
 
@@ -101,15 +106,15 @@ func (w *Snapshot) Close() {
 func (w *Snapshot) Held() int64 { return w.preimageBytes }
 
 // Next returns the next piece of the snapshot, and whether it is the last piece. It uses buf if its capacity suffices (a little
-// over 64 KiB).
+// over 64 KiB). The pieces of a backup can be much smaller.
 func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
 	b := append(buf[:0], w.pending...)
-	w.pending = w.pending[:0]
+	w.pending, w.omittedBytes = w.pending[:0], 0
 	for {
 		n := min(len(w.valueRest), max(0, snapshotPieceBytes-len(b)))
 		b, w.valueRest = append(b, w.valueRest[:n]...), w.valueRest[n:]
 		switch {
-		case len(w.valueRest) > 0 || len(b) >= snapshotPieceBytes:
+		case len(w.valueRest) > 0 || w.isPieceFull(b):
 			return b, false
 		case w.valueTail.bytes > 0:
 			w.valueRest = w.valueTail.pop()
@@ -121,6 +126,9 @@ func (w *Snapshot) Next(buf []byte) (piece []byte, done bool) {
 	}
 }
 
+// isPieceFull reports whether the piece b must end. Omitted bytes count too, because reading them delays the caller.
+func (w *Snapshot) isPieceFull(b []byte) bool { return len(b)+w.omittedBytes >= snapshotPieceBytes }
+
 // appendRows appends rows to b until the piece is full, a row has further parts, or no row is left.
 func (w *Snapshot) appendRows(b []byte) []byte {
 	emit := func(key, value string, tail *chunkParts) bool {
@@ -129,7 +137,7 @@ func (w *Snapshot) appendRows(b []byte) []byte {
 			w.valueTail = *tail
 		}
 		b = w.appendRow(b, key, value)
-		return len(b) < snapshotPieceBytes && tail == nil
+		return !w.isPieceFull(b) && tail == nil
 	}
 	from := w.cursor
 	if from != "" {
@@ -174,7 +182,14 @@ func (w *Snapshot) appendRows(b []byte) []byte {
 // appendRow appends a row to b, and keeps the part of its value that exceeds the piece for the next piece.
 func (w *Snapshot) appendRow(b []byte, key, value string) []byte {
 	var chunk []byte
-	if key[0] == tableHistory && isCompressed(value) {
+	switch {
+	case key[0] != tableHistory:
+	case w.lockEventsOnly:
+		text := w.s.compressor.text(value)
+		w.lockEvents = appendLockEvents(w.lockEvents[:0], readChunkRow(key, text, w.valueTail))
+		w.omittedBytes += max(0, len(text)+w.valueTail.bytes-len(w.lockEvents))
+		chunk, value, w.valueTail = w.lockEvents, "", chunkParts{}
+	case isCompressed(value):
 		chunk, value = w.s.compressor.decompress(value), ""
 	}
 	b = binary.AppendUvarint(b, uint64(len(key)))

@@ -8,11 +8,12 @@ import (
 // Tx is a batch of changes that the state machine applies together. Only one batch is open at a time, and it cannot be rolled
 // back.
 type Tx struct {
-	s          *Store
-	inRevision bool  // between BeginRevision and EndRevision
-	wrote      bool  // the current revision has at least one change
-	millis     int64 // wall-clock time of the current revision
-	events     []Event
+	s            *Store
+	inRevision   bool  // between BeginRevision and EndRevision
+	wrote        bool  // the current revision has at least one change
+	keepsHistory bool  // see KeepHistory
+	millis       int64 // wall-clock time of the current revision
+	events       []Event
 }
 
 // Begin opens a batch, reusing the memory of the previous batch.
@@ -22,6 +23,7 @@ func (s *Store) Begin() *Tx {
 	}
 	s.inBatch = true
 	t := &s.tx
+	t.keepsHistory = false
 	clear(t.events)
 	if cap(t.events) > maxIdleEvents && len(t.events) < cap(t.events)/4 {
 		t.events = nil
@@ -73,10 +75,15 @@ func (t *Tx) EndRevision() (rev uint64, wrote bool) {
 	t.inRevision = false
 	if t.wrote && t.s.history.openChunkFull() {
 		t.s.closeChunk()
-		t.AutoCompact(t.millis)
+		if !t.keepsHistory {
+			t.AutoCompact(t.millis)
+		}
 	}
 	return t.s.revision, t.wrote
 }
+
+// KeepHistory stops the remaining revisions of the batch from compacting the history.
+func (t *Tx) KeepHistory() { t.keepsHistory = true }
 
 // Put writes a record with the given value and owning session (0 for none). It returns the previous record, or the zero Record.
 // On ErrSpace, ErrKeyBounds or ErrValueBounds, nothing changes.

@@ -44,12 +44,16 @@ func smallCell(t testing.TB) *machine.Machine {
 	return m
 }
 
-// rowsOf is what a backup has of a small cell.
-func rowsOf(m *machine.Machine) []byte {
+// rowsOf returns the whole state of a cell, with its history.
+func rowsOf(m *machine.Machine) (state []byte) {
 	source := m.Snapshot()
 	defer source.Close()
-	piece, _ := source.Next(nil)
-	return bytes.Clone(piece)
+	for done := false; !done; {
+		var piece []byte
+		piece, done = source.Next(nil)
+		state = append(state, piece...)
+	}
+	return state
 }
 
 // backupFile is a backup of a state, which no cell needs to have had.

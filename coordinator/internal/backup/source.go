@@ -58,7 +58,7 @@ type Stream struct {
 func (s *Source) Open(ctx context.Context, loop EventLoop, m *machine.Machine, info BackupInfo, authorize func() *api.Error) *Stream {
 	b := &Stream{
 		Info: info, OtherCells: cellNames(m.Directory()), lineage: lineage.Of(m),
-		ctx: ctx, source: s, loop: loop, authorize: authorize, snapshot: m.Snapshot(),
+		ctx: ctx, source: s, loop: loop, authorize: authorize, snapshot: m.SnapshotForBackup(),
 	}
 	if s.open == nil {
 		s.open = map[*Stream]struct{}{}

@@ -73,7 +73,7 @@ func writeBackup(m *machine.Machine, info BackupInfo, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	state := m.Snapshot()
+	state := m.SnapshotForBackup()
 	defer state.Close()
 	var piece []byte
 	for done := false; !done; {
