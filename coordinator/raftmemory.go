@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
-// This file keeps snapshots and the Raft log within the node's memory.
+// This file keeps snapshots and the Raft log within the node's memory and disk space.
 
 // Restore implements [raftnode.Machine]. It frees the old state first, because a node may lack the memory for two states. The old
 // state is of no use after an error either: the replica then stops, or loads another snapshot.
@@ -36,6 +36,12 @@ func (m raftMachine) SnapshotBytes() int64 {
 		return 2 * maxLog
 	}
 	return size
+}
+
+// FreeDiskBytes lets the Raft group keep its log short while the disk is low on space.
+func (m raftMachine) FreeDiskBytes() uint64 {
+	_, free := m.server.cfg.disk.Space()
+	return free
 }
 
 // memoryUsage returns the node's last measurement of its memory. Only the loop may call it.

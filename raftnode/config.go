@@ -97,8 +97,8 @@ type Tuning struct {
 	// machine proposes them again. Default 64 MiB. A leader also stops asking for proposals while 2 MiB are uncommitted.
 	MaxUncommitted int64
 
-	// SnapshotBytes is the maximum size of the entries applied between two snapshots. Snapshots of a small state are taken
-	// sooner; see log_budget.go. Default 48 MiB, with which the log stays within 256 MiB on disk.
+	// SnapshotBytes is the maximum size of the entries applied between two snapshots while the disk is low on space. Otherwise
+	// the interval is half the size of the state; see log_budget.go. Default 48 MiB, with which the log stays within 256 MiB on disk.
 	SnapshotBytes int64
 	// SnapshotEntries is the maximum number of entries applied between two snapshots. Default 1,000,000.
 	SnapshotEntries uint64

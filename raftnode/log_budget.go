@@ -10,7 +10,8 @@ import (
 // A snapshot is due when the log after the previous snapshot reaches one of three limits:
 //
 //   - Memory: half the size of the state, but at least minLogBudget. A snapshot thus costs two bytes for each byte of log.
-//   - Disk space: Tuning.SnapshotBytes. The disk holds two such intervals.
+//   - Disk space: Tuning.SnapshotBytes, while the disk is low on space. The disk holds two intervals. This limit is fixed, so the
+//     bytes that it writes for each request grow with the state.
 //   - Replay time: maxReplayRequests, and Tuning.SnapshotEntries.
 //
 // The trailing entries before the snapshot share the memory budget with the entries after it.
@@ -29,14 +30,19 @@ const (
 	maxReplayRequests = 400_000
 	// maxExtraLogBytes limits the trailing entries, and the entries that arrive before a snapshot is written at full speed.
 	maxExtraLogBytes = 16 << 20
+	// minFreeSnapshots is how many more snapshots must fit on a disk that is not low on space. One is the next snapshot. The other is a
+	// margin for the log, and for what has changed since the free space was measured.
+	minFreeSnapshots = 2
 )
 
-// meteredMachine is a [Machine] that reports its work and its size.
+// meteredMachine is a [Machine] that reports its work, its size and the free space of its node.
 type meteredMachine interface {
 	// AppliedRequests returns how many requests the machine has applied in this process. One entry may hold many requests.
 	AppliedRequests() uint64
 	// SnapshotBytes estimates the size of a snapshot of the current state.
 	SnapshotBytes() int64
+	// FreeDiskBytes returns the last measured free space of the replica's disk, or 0 if it is unknown. It does not block.
+	FreeDiskBytes() uint64
 }
 
 // A snapshot in progress keeps the old values of the rows that change. A tiny entry can change many rows, for example while a large
@@ -78,6 +84,13 @@ func (s *snapshotStore) stateBytes() int64 {
 // logBudget returns how many bytes of memory the log may use.
 func (s *snapshotStore) logBudget() int64 { return max(minLogBudget, s.stateBytes()/2) }
 
+// isLowOnDisk reports whether a longer log might take the space that the next snapshot needs. Only a snapshot frees the log, so the
+// disk would then stay full. Unknown free space counts as low.
+func (s *snapshotStore) isLowOnDisk() bool {
+	m, ok := s.cfg.Machine.(meteredMachine)
+	return !ok || s.diskFull || m.FreeDiskBytes() < minFreeSnapshots*uint64(max(s.newestBytes, m.SnapshotBytes()))
+}
+
 // extraLogBytes returns maxExtraLogBytes, or less if snapshots are more frequent than that.
 func (s *snapshotStore) extraLogBytes() int64 {
 	return min(maxExtraLogBytes, s.cfg.Tuning.SnapshotBytes)
@@ -91,7 +104,7 @@ func (s *snapshotStore) memorySinceSnapshot() int64 {
 // logLimitReached reports whether the log after the newest snapshot has reached one of its limits.
 func (s *snapshotStore) logLimitReached() bool {
 	return s.memorySinceSnapshot() >= s.logBudget() ||
-		s.bytesSinceSnapshot >= s.cfg.Tuning.SnapshotBytes ||
+		(s.bytesSinceSnapshot >= s.cfg.Tuning.SnapshotBytes && s.isLowOnDisk()) ||
 		s.applied.index-s.files[0].index >= s.cfg.Tuning.SnapshotEntries ||
 		s.appliedRequests()-s.requestsAtSnapshot >= maxReplayRequests
 }

@@ -14,6 +14,7 @@ type sizedState struct {
 	bytes    int // the initial size
 	growth   int // bytes that each entry adds; may be negative
 	requests uint64
+	freeDisk uint64
 }
 
 var _ meteredMachine = sizedState{}
@@ -21,6 +22,7 @@ var _ meteredMachine = sizedState{}
 func (m sizedState) Snapshot() SnapshotSource { return &zeroSource{int(m.SnapshotBytes())} }
 func (m sizedState) SnapshotBytes() int64     { return int64(max(1, m.bytes+len(m.values)*m.growth)) }
 func (m sizedState) AppliedRequests() uint64  { return uint64(len(m.values)) * m.requests }
+func (m sizedState) FreeDiskBytes() uint64    { return m.freeDisk }
 
 // zeroSource is a snapshot of zeros.
 type zeroSource struct{ left int }
@@ -31,6 +33,14 @@ func (s *zeroSource) Next(buf []byte) ([]byte, bool) {
 	n := min(s.left, len(buf))
 	s.left -= n
 	return buf[:n], s.left == 0
+}
+
+// leaderWithState waits for a leader, and replaces its machine.
+func leaderWithState(c *simCluster, state sizedState) *simNode {
+	n := c.waitForLeader()
+	n.machine.onApply, state.recordingMachine = nil, n.machine
+	n.replica.cfg.Machine = state
+	return n
 }
 
 // TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots writes 12 MiB of entries, and checks the log in memory and the number of
@@ -50,9 +60,7 @@ func TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			c := newSimCluster(t, 65, 1, Tuning{SnapshotPause: -1})
-			n := c.waitForLeader()
-			n.machine.onApply, x.state.recordingMachine = nil, n.machine
-			n.replica.cfg.Machine = x.state
+			n := leaderWithState(c, x.state)
 			seen := map[uint64]bool{}
 			for i := range entries {
 				n.proposeValues(string(make([]byte, entry)))
@@ -77,6 +85,50 @@ func TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSnapshotIntervalGrowsWithStateUnlessDiskIsLow writes 9 MiB of entries, with a fixed interval of 1 MiB for a disk that is low on space.
+func TestSnapshotIntervalGrowsWithStateUnlessDiskIsLow(t *testing.T) {
+	for _, x := range []struct {
+		name      string
+		state     sizedState
+		snapshots int
+	}{
+		{"state of 4 MiB", sizedState{bytes: 4 << 20, freeDisk: 1 << 30}, 4},
+		{"state of 8 MiB", sizedState{bytes: 8 << 20, freeDisk: 1 << 30}, 2},
+		{"state of 16 MiB", sizedState{bytes: 16 << 20, freeDisk: 1 << 30}, 1},
+		{"space for more than two snapshots", sizedState{bytes: 8 << 20, freeDisk: 17 << 20}, 2},
+		{"space for less than two snapshots", sizedState{bytes: 8 << 20, freeDisk: 15 << 20}, 8},
+		{"unknown space", sizedState{bytes: 8 << 20}, 8},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			c := newSimCluster(t, 65, 1, Tuning{SnapshotPause: -1, SnapshotBytes: 1 << 20})
+			n := leaderWithState(c, x.state)
+			seen := map[uint64]bool{}
+			for range 140 {
+				n.proposeValues(string(make([]byte, 64<<10)))
+				c.runFor(10 * time.Millisecond)
+				seen[n.replica.Status().Snapshot] = true
+			}
+			if got := len(seen) - 1; got != x.snapshots {
+				t.Errorf("the replica took %d snapshots, want %d", got, x.snapshots)
+			}
+		})
+	}
+}
+
+// TestSnapshotIsRetriedAlthoughDiskReportsFreeSpace covers a disk quota, and a measurement that is out of date.
+func TestSnapshotIsRetriedAlthoughDiskReportsFreeSpace(t *testing.T) {
+	c := newSimCluster(t, 65, 1, Tuning{SnapshotPause: -1, SnapshotBytes: 1 << 20})
+	n := leaderWithState(c, sizedState{bytes: 8 << 20, freeDisk: 1 << 30})
+	n.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
+	before := n.replica.Status().Snapshot
+	for range 64 {
+		n.proposeValues(string(make([]byte, 64<<10)))
+		c.runFor(10 * time.Millisecond)
+	}
+	c.runUntil("a snapshot that fails", time.Second, func() bool { return n.replica.snapshots.diskFull })
+	c.runUntil("a snapshot", 2*diskFullRetryDelay, func() bool { return n.replica.Status().Snapshot > before })
 }
 
 // TestLogCompactionWaitsForSlowButNotPartitionedFollower checks that a leader keeps entries beyond its budget only while a responsive
