@@ -140,6 +140,9 @@ func (r *Record) setRuns(stored []storedRun) {
 		}
 		s.replaced, s.first, s.scheduledEnd, s.unknown = s.Replaced.load(), s.First.load(), s.ScheduledEnd, s.Unknown
 		s.loadEarlierRuns()
+		if r.Runs == nil {
+			r.Runs = make([]Run, 0, len(stored))
+		}
 		r.Runs = append(r.Runs, s.Run)
 	}
 }
