@@ -29,6 +29,7 @@ func checkLong(cmd *cobra.Command) error {
 
 // writeHelp prints a command's summary, usage, examples, subcommands and flags. With long, it adds the full description.
 func writeHelp(out io.Writer, c *cobra.Command, long bool) {
+	inheritGlobalFlags(c)
 	section := func(heading, text string) {
 		text = strings.TrimRight(text, "\n")
 		if text != "" {

@@ -14,7 +14,7 @@ import (
 
 // TestReferencePageMatchesCommandHelp checks that docs/commands.md matches the commands. With -update it generates the page.
 func TestReferencePageMatchesCommandHelp(t *testing.T) {
-	root := newRootCommand(&app.App{})
+	root := CommandLine{&app.App{}}.Commands()
 	var page reference
 	page.addBlock("# Command reference")
 	page.addBlock("<!-- Generated from the commands: go test ./cmd/conch/cli -run TestReference -update -->")

@@ -28,7 +28,19 @@ func New() CommandLine {
 func (c CommandLine) Run(args []string) int { return runCommandLine(c.App, args) }
 
 // Commands returns the tree of all commands, for manual pages and completion.
-func (c CommandLine) Commands() *cobra.Command { return newRootCommand(c.App) }
+func (c CommandLine) Commands() *cobra.Command {
+	root := newRootCommand(c.App)
+	inheritGlobalFlags(root)
+	return root
+}
+
+// inheritGlobalFlags adds the global flags to the flags of cmd and of all commands below it. cobra does so only for the command that runs.
+func inheritGlobalFlags(cmd *cobra.Command) {
+	cmd.InheritedFlags()
+	for _, c := range cmd.Commands() {
+		inheritGlobalFlags(c)
+	}
+}
 
 // supervisesPrograms reports whether args select a command that starts and stops other programs.
 func supervisesPrograms(root *cobra.Command, args []string) bool {

@@ -99,6 +99,14 @@ func TestRecipientsAreOnlyPlainAddresses(t *testing.T) {
 	}
 }
 
+func TestAddressHasAtMost254Bytes(t *testing.T) {
+	for length, want := range map[int]bool{0: false, 1: true, 254: true, 255: false} {
+		if got := IsAddress(strings.Repeat("a", length)); got != want {
+			t.Errorf("IsAddress of %d letters = %t, want %t", length, got, want)
+		}
+	}
+}
+
 // FuzzMessage checks that no text adds a header or a recipient.
 func FuzzMessage(f *testing.F) {
 	f.Add("a@b", "text", "output")

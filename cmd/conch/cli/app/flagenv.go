@@ -143,9 +143,11 @@ func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 	return applyURL(a, cmd)
 }
 
-// VisitFlags calls f with the flags of cmd and of all commands below it.
+// VisitFlags calls f at least once with each flag of cmd and of all commands below it. It avoids cobra's LocalFlags, which would copy
+// the global flags into every command at every start.
 func VisitFlags(cmd *cobra.Command, f func(*pflag.Flag)) {
-	cmd.LocalFlags().VisitAll(f)
+	cmd.Flags().VisitAll(f)
+	cmd.PersistentFlags().VisitAll(f)
 	for _, c := range cmd.Commands() {
 		VisitFlags(c, f)
 	}

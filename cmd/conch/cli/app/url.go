@@ -73,7 +73,7 @@ func trustClusterKey(secure func() *tls.Config, key string) (func() *tls.Config,
 	}
 	return func() *tls.Config {
 		cfg := secure().Clone()
-		cfg.RootCAs, cfg.ServerName = trust.RootCAs, trust.ServerName
+		cfg.RootCAs, cfg.ServerName, cfg.CurvePreferences = trust.RootCAs, trust.ServerName, trust.CurvePreferences
 		return cfg
 	}, nil
 }
