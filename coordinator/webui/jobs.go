@@ -45,7 +45,8 @@ type jobsState struct {
 	runs    table                   // only in the view of one job
 	runsOf  jobindex.Job
 
-	replicas table // only in the view of one job
+	replicas    table // only in the view of one job
+	hasUnparsed bool  // the time for parsing ran out before jobs was complete
 }
 
 // periodCounts caches [jobrecord.Summary.CountOverdue] and [jobrecord.Summary.CountPaused]. For a cron expression, the counts change only
@@ -59,7 +60,7 @@ type periodCounts struct {
 // updateJobs keeps a tab's jobs up to date. It must not be called on the event loop.
 func (p *UI) updateJobs(ctx context.Context, t *tab) {
 	q, state := &t.request, &t.jobs
-	if p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
+	if p.cfg.Jobs == nil || !state.needsUpdate() {
 		return
 	}
 	query := jobindex.Query{MaxAge: warningInterval, ParseTime: tabJobParseTime, IsVisible: q.visiblePart.showsJob}
@@ -85,6 +86,11 @@ func (p *UI) updateJobs(ctx context.Context, t *tab) {
 		state.countProblems(all)
 	}
 	state.updated = time.Now()
+}
+
+// needsUpdate reports whether the state is old. A list that still lacks records is updated without a pause.
+func (s *jobsState) needsUpdate() bool {
+	return s.hasUnparsed || time.Since(s.updated) >= warningInterval
 }
 
 func (s *jobsState) countProblems(all *jobindex.Snapshot) {
@@ -150,6 +156,7 @@ func (s *jobsState) setList(snapshot *jobindex.Snapshot, q *Request) {
 	for _, w := range warnings.ForUnmonitoredJobs(snapshot) {
 		s.notice = w.Text
 	}
+	s.hasUnparsed = snapshot.Unparsed > 0 && !snapshot.Stale
 	if snapshot.Unparsed > 0 {
 		s.notice = fmt.Sprintf("reading the remaining jobs (%d)", snapshot.Unparsed)
 	}
