@@ -87,7 +87,8 @@ func TestLargerStateAllowsLongerInMemoryLogAndFewerSnapshots(t *testing.T) {
 	}
 }
 
-// TestSnapshotIntervalGrowsWithStateUnlessDiskIsLow writes 9 MiB of entries, with a fixed interval of 1 MiB for a disk that is low on space.
+// TestSnapshotIntervalGrowsWithStateUnlessDiskIsLow writes almost 9 MiB of entries. The interval for a disk that is low on space
+// is 1 MiB.
 func TestSnapshotIntervalGrowsWithStateUnlessDiskIsLow(t *testing.T) {
 	for _, x := range []struct {
 		name      string

@@ -55,7 +55,8 @@ func TestBackupRestoresSameStateAsFullSnapshot(t *testing.T) {
 		for i := range rapid.SampledFrom([]int{40, 80, 160}).Draw(rt, "entries") {
 			log = append(log, w.drawEntry())
 			if size := rapid.SampledFrom([]int{0, 0, 0, 3000, 9000}).Draw(rt, "value"); size > 0 { // Large values close chunks.
-				put := &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: fmt.Sprint("job", i%2), Value: make([]byte, size)}}}}}
+				op := store.Op{Put: &store.PutOp{Key: fmt.Sprint("job", i%2), Value: make([]byte, size)}}
+				put := &Txn{Txn: store.Txn{Success: []store.Op{op}}}
 				h := w.drawHeader()
 				log = append(log, Command{AuthRevision: 1 << 40, Op: put}.Append(h.Append(nil)))
 			}
