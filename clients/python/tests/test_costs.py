@@ -169,3 +169,9 @@ def test_threads_that_make_their_first_calls_at_once_share_one_client(name, rela
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(conch.get, [name] * 4)) == [None] * 4
     assert relay.accepted == 1
+
+
+def test_attributes_of_a_hold_are_in_slots(name):
+    with conch.Client().lock(name):
+        (hold,) = [one for one in conch._holds._enclosing.get() if one.name == name]
+        assert vars(hold) == {}

@@ -45,6 +45,15 @@ class _Hold(_HoldState):
     The methods from inspect on run on the engine's thread. The others may also run on a caller's thread.
     """
 
+    # CPython slows down on objects with over 30 attributes in a dictionary. An attribute that is missing here still works.
+    __slots__ = (
+        "process", "owner", "waiter", "releaser", "blocked_thread", "loop", "outer", "inner_lost_at", "scoped", "guard",
+        "runs_leader_function", "given_back", "has_work_ended", "is_overdue", "was_withdrawn_at_exit", "ticket", "was_queued",
+        "on_loss", "cancellation", "on_closed", "needs_release", "_resign_reason", "_has_temporary_keys", "_was_lost",
+        "_has_stepped_down", "_is_work_cancelled", "_session", "_loop_monitor", "health", "_is_loss_reported", "_is_closing",
+        "_ignored_loss_logged_at",
+    )
+
     def __init__(self, engine: _Engine, options: _Options, owner: _Caller, waiter: _Caller, scoped: bool) -> None:
         super().__init__(engine, options)
         self.process = engine.process

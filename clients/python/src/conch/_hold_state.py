@@ -17,6 +17,14 @@ from ._workers import _log_later
 class _HoldState:
     """What the cluster knows of one claim, and whether the claim is over. Any thread may call the methods, which send no request."""
 
+    # CPython slows down on objects with over 30 attributes in a dictionary. An attribute that is missing here still works.
+    __slots__ = (
+        "engine", "options", "kind", "name", "ttl", "session", "renewed", "deadline", "max_hold_deadline", "decided", "failure",
+        "token", "names", "grant", "_delivery", "take_deadline", "start_deadline", "next_renewal", "_ended_at", "confirm_at", "ended",
+        "_reasons", "was_ended_by_operator", "_transferring", "closed", "withdrawn", "requeues", "left_behind", "_warner", "__dict__",
+        "__weakref__",
+    )
+
     def __init__(self, engine: _Engine, options: _Options) -> None:
         self.engine, self.options = engine, options
         self.kind, self.name, self.ttl = options.kind, options.name, options.ttl

@@ -54,6 +54,14 @@ class _Write(_Outcome):
 class _Session(_Task):
     """Each hold has a session of its own. When the hold ends, this task stops, and a _Closing continues with its attributes."""
 
+    # CPython slows down on objects with over 30 attributes in a dictionary. An attribute that is missing here still works.
+    __slots__ = (
+        "_hold", "_wait", "ttl", "_operation", "id", "_nonce", "opening", "opening_links", "has_timed_out", "link", "sequence",
+        "acknowledged", "_created", "_may_combine", "_was_combination_rejected", "_may_fill_quota", "_is_attached", "_sent",
+        "_supervisor", "_is_listed", "claim_sequence", "_under", "_is_claimed", "_was_queued", "_standby_log", "_grant", "_needed",
+        "_writes",
+    )
+
     def __init__(self, hold: _HoldState, wait: _Wait) -> None:
         super().__init__(hold.engine.dispatcher, math.inf if wait.seconds is None else wait.seconds)
         self._hold, self._wait, self.ttl = hold, wait, hold.ttl
