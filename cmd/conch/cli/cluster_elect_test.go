@@ -110,17 +110,16 @@ func TestLeadershipMovesOnTransferCrashAndExit(t *testing.T) {
 	waitUntil(t, "the command of a has exited", func() bool { return !a.isAlive() })
 	standing(2)
 
-	// 5. The leader is killed, and its session is ended. The next candidate leads, and learns how its predecessor's term ended.
+	// 5. The leader is killed, and its guard ends its session. The next candidate leads, and learns how its predecessor's term ended.
 	if err := d.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	d.waitForExit()
-	c.mustRun("sessions", "end", d.commandEnv("CONCH_SESSION"), "--force", "--reason", "test")
 	b.waitForCommand()
-	next("no leader, the last one ended")
+	next("no leader, the last one expired")
 	next("  b")
-	if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "ended" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
-		t.Errorf("candidate b has CONCH_PREDECESSOR_ENDED=%q and CONCH_PREDECESSOR_VALUE=%q, want ended and d",
+	if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
+		t.Errorf("candidate b has CONCH_PREDECESSOR_ENDED=%q and CONCH_PREDECESSOR_VALUE=%q, want expired and d",
 			b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 	}
 

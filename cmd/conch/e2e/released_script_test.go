@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -126,7 +127,7 @@ func (u *scriptUser) useLocks() {
 	u.sendSignal(delayed, syscall.SIGSTOP) // The stopped process cannot report that its command has ended, which would end the delay.
 	u.runCommand("locks break delayed --reason gone --token", delayed.env["CONCH_TOKEN"])
 	u.runCommand("locks show delayed")
-	u.sendSignal(delayed, syscall.SIGKILL)
+	u.killWithGuard(delayed)
 	u.runCommand("sessions end --reason gone", delayed.env["CONCH_SESSION"]) // Otherwise later lists depend on the expiry time.
 }
 
@@ -441,6 +442,19 @@ func (u *scriptUser) sendSignal(p *backgroundProcess, sig syscall.Signal) {
 	if err := p.cmd.Process.Signal(sig); err != nil {
 		u.t.Fatal(err)
 	}
+}
+
+// killWithGuard kills a stopped holder as the death of its machine would, so that no guard ends its session.
+func (u *scriptUser) killWithGuard(p *backgroundProcess) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.cmd.Process.Pid)) // Only Linux has a guard that would.
+	for _, list := range lists {
+		children, _ := os.ReadFile(list) // The thread may have exited.
+		for child := range strings.FieldsSeq(string(children)) {
+			pid, _ := strconv.Atoi(child)
+			_ = syscall.Kill(pid, syscall.SIGKILL) // The guard may have exited.
+		}
+	}
+	u.sendSignal(p, syscall.SIGKILL)
 }
 
 // parseJSONLines returns the values of the lines that are JSON.

@@ -26,8 +26,8 @@ func (u *scriptUser) useVersion170Features() {
 	u.runCommand("elections resign frozen-leader --force --reason test")
 	u.runCommand("elections show frozen-leader")
 	u.runCommand("sessions end --force --reason test", leader.env["CONCH_SESSION"])
-	u.sendSignal(holder, syscall.SIGKILL)
-	u.sendSignal(leader, syscall.SIGKILL)
+	u.killWithGuard(holder)
+	u.killWithGuard(leader)
 
 	u.runCommand("once stopped --cron @yearly -- true")
 	job := u.startHolder("once run stopped")
