@@ -13,9 +13,11 @@ const MaxAwaitedJobs = 50
 
 // Line identifies a line of a named crontab by salted hashes of 16 bits, which are too short to confirm a guess of a secret in the line.
 type Line struct {
-	Text    string `json:"text"`            // of the user, the schedule and the command
-	Program string `json:"program"`         // of the user, the schedule and the command's program
+	Command string `json:"command"` // of the user and the command
+	// Program is the hash of the user, the schedule and the command's program. It is empty if the line was removed without an heir.
+	Program string `json:"program,omitempty"`
 	Flock   string `json:"flock,omitempty"` // of each file that the command passes to flock, separated by spaces
+	Zone    string `json:"tz"`              // no hash, but the name of the schedule's time zone
 }
 
 // LineOf returns the hashes of the job's line, which are zero if the record has none.
@@ -26,10 +28,21 @@ func LineOf(r *Record) Line { return r.notes.Line }
 func SetLine(r *Record, line Line) bool {
 	isChanged := SetInCrontab(r, line != Line{})
 	if IsJob(r) && r.notes.Line != line {
-		r.notes.Line, isChanged = line, true
+		r.notes.Line, r.notes.IsUndeclared, isChanged = line, false, true
 	}
 	return isChanged
 }
+
+// MarkUndeclared marks a record that conch cron --run has created before the holder of the named crontab knew the line. It reports whether
+// the record has changed.
+func MarkUndeclared(r *Record) bool {
+	isChanged := SetInCrontab(r, true)
+	r.notes.IsUndeclared = r.notes.IsUndeclared || isChanged
+	return isChanged
+}
+
+// IsUndeclared reports whether the job's name counts as new although it has a record; see MarkUndeclared.
+func IsUndeclared(r *Record) bool { return r.notes.IsUndeclared }
 
 // SetPosition records the file and the number of the job's line, and reports whether the record has changed.
 func SetPosition(r *Record, position string) bool {
@@ -60,13 +73,18 @@ func SetSuccession(r *Record, s Succession) bool {
 func TakeOver(fresh, vanished Record, now time.Time) Record {
 	switch own, wasPaused := fresh.Pause, vanished.Paused(now); {
 	case fresh.Paused(now) && (!wasPaused || !own.Until.Equal(vanished.Pause.Until)):
-		StartPause(&vanished, now, 0, own.User, own.Reason)
-		vanished.Pause.Until = own.Until
+		CopyPause(&vanished, own, now)
 	case !fresh.Paused(now) && wasPaused && fresh.declared != nil && vanished.Pause.From.Before(fresh.declared.Since):
 		EndPause(&vanished, now, false)
 	}
 	vanished.notes.Line, vanished.notes.Succession = fresh.notes.Line, Succession{WaitsFor: fresh.notes.Succession.WaitsFor}
 	return vanished
+}
+
+// CopyPause pauses a job until the end of another job's pause.
+func CopyPause(r *Record, p *Pause, now time.Time) {
+	StartPause(r, now, 0, p.User, p.Reason)
+	r.Pause.Until = p.Until
 }
 
 // describeWait returns the part of [Summary.Problem] that names the run for which a new job waits, or "".

@@ -23,10 +23,11 @@ type notes struct {
 	NeedsStandby bool `json:"needs_standby,omitempty"`
 	// IsInCrontab says that the job belongs to the named crontab directly above its name; see crontab.go.
 	IsInCrontab bool `json:"in_crontab,omitempty"`
-	// Position, Line and Succession apply only to such a job; see line.go. Position stands in for the listings if no replica is live.
-	Position   string     `json:"position,omitempty"`
-	Line       Line       `json:"line,omitzero"`
-	Succession Succession `json:"succession,omitzero"`
+	// The next four notes apply only to such a job; see line.go. Position stands in for the listings if no replica is live.
+	Position     string     `json:"position,omitempty"`
+	Line         Line       `json:"line,omitzero"`
+	Succession   Succession `json:"succession,omitzero"`
+	IsUndeclared bool       `json:"undeclared,omitempty"`
 	// Standbys says, by a random ID of each replica, until when the replica waits for a free slot.
 	Standbys map[string]time.Time `json:"standbys,omitempty"`
 }

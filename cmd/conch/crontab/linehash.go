@@ -48,13 +48,14 @@ func hashesOf(job *Job) jobrecord.Line {
 		files[i] = hashLine(job.Crontab, file)
 	}
 	return jobrecord.Line{
-		Text: hashWords(job, job.Command, job.Input), Program: hashWords(job, programOf(job.Command)), Flock: strings.Join(files, " "),
+		Command: hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Command, job.Input)),
+		Program: hashProgram(job), Flock: strings.Join(files, " "), Zone: job.Schedule.Zone.String(),
 	}
 }
 
-// hashWords returns the hash of a job's user and schedule, and of words of its line.
-func hashWords(job *Job, words ...string) string {
-	return hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Schedule.Cron(), words))
+// hashProgram returns the [jobrecord.Line.Program] of a job.
+func hashProgram(job *Job) string {
+	return hashLine(job.Crontab, fmt.Sprintf("program %q %q %q", job.User, job.Schedule.Cron(), programOf(job.Command)))
 }
 
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.

@@ -36,8 +36,6 @@ type Hold interface {
 	// Done is closed when the lock is lost or released. Err then returns the reason.
 	Done() <-chan struct{}
 	Err() error
-	// ListJobs returns the mod revision of each record directly under the crontab's name, by job, and the time on the cluster's clock.
-	ListJobs(ctx context.Context) (revisions map[string]uint64, cluster time.Time, err error)
 	// Remove deletes a record under its job's lock, and in the same step writes the record of heir, which may be nil. It returns false
 	// if that lock is held, or one of the records has another mod revision.
 	Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error)
@@ -126,24 +124,6 @@ func (h *sessionHold) Token() uint64         { return uint64(h.lock.Token()) }
 func (h *sessionHold) Since() time.Time      { return h.lock.Since() }
 func (h *sessionHold) Done() <-chan struct{} { return h.lock.Done() }
 func (h *sessionHold) Err() error            { return h.lock.Err() }
-
-func (h *sessionHold) ListJobs(ctx context.Context) (revisions map[string]uint64, cluster time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, h.conn.Timeout)
-	defer cancel()
-	revisions = map[string]uint64{}
-	for page, err := range h.conn.Client.RangePages(ctx, recordsUnder(h.lock.Name()), sdk.KeysOnly(), sdk.WithClock()) {
-		if err != nil {
-			return nil, cluster, err
-		}
-		cluster = page.Clock.Now
-		for _, kv := range page.KVs {
-			if job := strings.TrimPrefix(kv.Key, once.Key("")); !strings.Contains(job[len(h.lock.Name())+1:], "/") {
-				revisions[job] = kv.ModRevision
-			}
-		}
-	}
-	return revisions, cluster, nil
-}
 
 func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.conn.Timeout)

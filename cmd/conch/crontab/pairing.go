@@ -9,9 +9,10 @@ import (
 
 // This file decides of which vanished jobs a new name may be an edit. A line whose name remains takes no part.
 
-// newJob is a line whose name has no record.
+// newJob is a line that no holder has declared.
 type newJob struct {
 	*Job
+	found   Snapshot // empty unless conch cron --run has left a record
 	line    jobrecord.Line
 	matches []*vanishedJob
 	// pausedBy is the vanished job whose pause the new job takes, or nil.
@@ -20,7 +21,8 @@ type newJob struct {
 
 // pair sets the matches and the pause of each new job. cluster is the time on the cluster's clock.
 func pair(jobs []*newJob, vanished []*vanishedJob, cluster time.Time) {
-	matchBy(jobs, vanished, func(l jobrecord.Line) string { return l.Text + " " + l.Program })
+	matchBy(jobs, vanished, func(l jobrecord.Line) string { return l.Command + " " + l.Program })
+	matchBy(jobs, vanished, func(l jobrecord.Line) string { return l.Command }) // The name of a line with a twin depends on its schedule.
 	matchBy(jobs, vanished, func(l jobrecord.Line) string { return l.Program })
 	for _, old := range vanished {
 		if jobrecord.LineOf(&old.Record) == (jobrecord.Line{}) { // Its line is unknown.

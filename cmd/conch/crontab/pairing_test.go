@@ -178,3 +178,64 @@ func TestRecordWithoutHashesGetsThemAtFirstLoad(t *testing.T) {
 		})
 	})
 }
+
+func TestRetimedTwinKeepsItsPause(t *testing.T) {
+	const twin = "20 * * * * 1s 0 work\n"
+	simulateNamed(t, func(c *fakeCluster) {
+		r := c.startReplica("web", "10 * * * * 1s 0 work\n"+twin, 0)
+		c.advanceTo("1m")
+		c.pause("10 * * * * 1s 0 work\n" + twin)
+		r.reload("15 * * * * 1s 0 work\n" + twin)
+		c.advanceTo("50m")
+		c.expectRuns("1s 0 work in 20m..20m1s")
+	})
+}
+
+func TestEditedLineTakesPauseAlthoughItWasRunByHandFirst(t *testing.T) {
+	simulateNamed(t, func(c *fakeCluster) {
+		r := c.startReplica("web", oldLine, 0)
+		c.advanceTo("1m30s")
+		c.pause(oldLine)
+		c.edit(c.nameOf(newLine), func(r *once.Record) {
+			schedule := c.jobsOf(newLine)[0].Schedule
+			run, _ := r.Next(schedule, time.Now(), false)
+			run.Started, run.Ended, run.Exit = time.Now(), new(time.Now()), new(0)
+			r.Put(schedule, run)
+			jobrecord.MarkUndeclared(r)
+		})
+		r.reload(newLine)
+		c.advanceTo("1h30m")
+		c.expectRuns()
+		c.expectRecords(newLine)
+	})
+}
+
+func TestRemovedWorkerDelaysNoLaterEdit(t *testing.T) {
+	const worker, task, edited = "10 * * * * 3h 0 artisan queue\n", "10 * * * * 1s 0 artisan tasks\n", "10 * * * * 1s 0 artisan quiet\n"
+	simulateNamed(t, func(c *fakeCluster) {
+		r := c.startReplica("web", worker, 0)
+		c.advanceTo("11m")
+		r.reload(worker + task)
+		c.advanceTo("12m")
+		r.reload(task)
+		r.signalAt("13m", syscall.SIGTERM)
+		c.startReplica("next", edited, 0)
+		c.advanceTo("1h11m")
+		c.expectRuns("3h 0 artisan queue in 10m..10m1s", "1s 0 artisan quiet in 1h10m..1h10m1s")
+	})
+}
+
+func TestRollbackKeepsPauseOfWaitingName(t *testing.T) {
+	const old, edited = "10 * * * * 20m 0 import old\n", "10 * * * * 1s 0 import new\n"
+	simulateNamed(t, func(c *fakeCluster) {
+		r := c.startReplica("web", old, 0)
+		c.advanceTo("11m")
+		r.reload(edited)
+		c.advanceTo("12m")
+		c.pause(edited)
+		r.reload(old)
+		c.advanceTo("1h15m")
+		c.expectRuns("20m 0 import old in 10m..10m1s")
+		c.expectRecords(old)
+	})
+}

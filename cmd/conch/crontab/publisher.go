@@ -178,7 +178,7 @@ func (p *publisher) hashLines() (isChanged bool) {
 		case line.hash != "" || p.ctx.Err() != nil:
 			continue
 		case p.job.Crontab != "":
-			line.hash = hashWords(line.job, programOf(line.job.Command))
+			line.hash = hashProgram(line.job)
 		default:
 			line.hash = hashLine(name, line.text)
 		}

@@ -101,9 +101,9 @@ func (h *fakeHold) Release() {
 	})
 }
 
-func (h *fakeHold) ListJobs(context.Context) (revisions map[string]uint64, cluster time.Time, err error) {
-	err = h.roundTrip(func() error {
-		revisions, cluster = maps.Clone(h.revision), time.Now().Add(-h.lag)
+func (c *fakeCluster) ListJobs(context.Context, string) (revisions map[string]uint64, cluster time.Time, err error) {
+	err = c.roundTrip(func() error {
+		revisions, cluster = maps.Clone(c.revision), time.Now().Add(-c.lag)
 		return nil
 	})
 	return revisions, cluster, err
@@ -371,7 +371,7 @@ func TestReplicaRejectsFileWhoseRecordsWereDeclaredInZoneOfTZ(t *testing.T) {
 			if !hasHashes {
 				c.forgetHashes(declared)
 			}
-			jobs := c.jobsOf("# conch: dump\n0 2 * * * 1s 0\n")
+			jobs := c.jobsOf("# conch: renamed\n0 2 * * * 1s 0\n")
 			jobs[0].FormerZone = "Asia/Tokyo"
 			r := c.startReplica("new", "", 0)
 			c.set(func() { r.jobs = jobs })

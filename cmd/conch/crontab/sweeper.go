@@ -30,6 +30,7 @@ type sweeper struct {
 	planned    *version
 	undeclared []*newJob
 	heirs      map[string]*Job // by vanished job
+	unpaired   map[string]bool // the vanished jobs without a match
 }
 
 // vanishedJob is a vanished record.
@@ -79,7 +80,7 @@ func (w *sweeper) report(err error) {
 // record, a rollback would catch up the same due time under the old name.
 func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 	// 1. Find the vanished records.
-	revisions, cluster, err := w.term.hold.ListJobs(w.term.ctx)
+	revisions, cluster, err := w.term.hold.ListJobs(w.term.ctx, v.jobs[0].Crontab)
 	if err != nil {
 		return false, err
 	}
@@ -130,7 +131,7 @@ func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 // plan pairs the new names of a version with the vanished records. A record takes no part if an earlier edit has already found its heir.
 func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cluster time.Time) error {
 	var mu sync.Mutex
-	heirs := map[string]*Job{}
+	heirs, keptByName := map[string]*Job{}, map[string]*Job{}
 	if len(vanished) == 0 {
 		kept = nil
 	}
@@ -138,29 +139,38 @@ func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cl
 		found, err := w.term.hold.Read(w.term.ctx, job.Name)
 		mu.Lock()
 		defer mu.Unlock()
-		heirs[jobrecord.SuccessionOf(&found.Record).TakesOver] = job
+		heirs[jobrecord.SuccessionOf(&found.Record).TakesOver], keptByName[job.Name] = job, job
+		if jobrecord.IsUndeclared(&found.Record) {
+			added = append(added, &newJob{Job: job, found: found})
+		}
 		return ignoreInvalid(found, err)
 	})
 	if err != nil {
 		return err
 	}
-	for _, old := range vanished { // If a vanished heir has a match, that match becomes the heir.
-		if name := jobrecord.SuccessionOf(&old.Record).TakesOver; heirs[name] == nil {
-			heirs[name] = nil
+	for _, old := range vanished {
+		switch earlier := jobrecord.SuccessionOf(&old.Record).TakesOver; {
+		case keptByName[earlier] != nil: // The edit was rolled back while its new name waited.
+			heirs[old.name] = keptByName[earlier]
+		case heirs[earlier] == nil: // If old has a match, that match becomes the heir.
+			heirs[earlier] = nil
 		}
 	}
 	for _, job := range added {
 		job.line = hashesOf(job.Job)
 	}
-	hasHeir := func(old *vanishedJob) bool {
-		_, ok := heirs[old.name]
-		return ok
-	}
-	pair(added, slices.DeleteFunc(slices.Clone(vanished), hasHeir), cluster)
+	candidates := slices.DeleteFunc(slices.Clone(vanished), func(old *vanishedJob) bool {
+		_, hasHeir := heirs[old.name]
+		return hasHeir || jobrecord.IsUndeclared(&old.Record)
+	})
+	pair(added, candidates, cluster)
 	for _, job := range added {
 		heirs[job.succession().TakesOver] = job.Job
 	}
-	w.undeclared, w.heirs = added, heirs
+	w.undeclared, w.heirs, w.unpaired = added, heirs, map[string]bool{}
+	for _, old := range candidates {
+		w.unpaired[old.name] = old.matches == 0
+	}
 	return nil
 }
 
@@ -199,13 +209,20 @@ func (w *sweeper) readVanished(revisions map[string]uint64) ([]*vanishedJob, err
 	}), nil
 }
 
-// declare creates the record of a new job, unless an earlier attempt has.
+// declare writes the record of a new job, unless an earlier attempt has.
 func (w *sweeper) declare(job *newJob, since time.Time) error {
-	var r once.Record
+	r := job.found.Record
+	if job.found.ModRevision != 0 { // The record may have changed since the plan.
+		found, err := w.term.hold.Read(w.term.ctx, job.Name)
+		if err != nil || !jobrecord.IsUndeclared(&found.Record) {
+			return ignoreInvalid(found, err)
+		}
+		job.found, r = found, found.Record
+	}
 	jobrecord.Declare(&r, job.Schedule, since)
 	jobrecord.SetLine(&r, job.line)
 	jobrecord.SetSuccession(&r, job.succession())
-	if job.pausedBy != nil {
+	if job.pausedBy != nil && r.Pause == nil {
 		p := job.pausedBy.Record.Pause
 		r.Pause = &once.Pause{From: p.From, Until: p.Until, User: p.User, Reason: p.Reason}
 	}
@@ -213,9 +230,12 @@ func (w *sweeper) declare(job *newJob, since time.Time) error {
 	if err != nil {
 		return err
 	}
-	isWritten, err := w.term.hold.Write(w.term.ctx, job.Name, value, 0)
+	isWritten, err := w.term.hold.Write(w.term.ctx, job.Name, value, job.found.ModRevision)
 	if isRejection(err) && job.pausedBy == nil { // The deletions may free the quota. If they do not, the job's worker reports the error.
 		return nil
+	}
+	if err == nil && !isWritten && job.found.ModRevision != 0 { // Another writer came first.
+		return w.declare(job, since)
 	}
 	s, name := w.scheduler, report.Escape(job.Name)
 	if isWritten && job.matches != nil && !job.isUniquePair() {
@@ -232,26 +252,52 @@ func (w *sweeper) declare(job *newJob, since time.Time) error {
 // remove deletes a vanished record, unless its job still runs, or an edit has replaced the version meanwhile.
 func (w *sweeper) remove(job *vanishedJob, v *version, since time.Time) (err error) {
 	isCalled := w.scheduler.hasCall(func(called *Job) bool { return called.Name == job.name }) // That call may still get the job's lock.
-	if isCalled || w.term.latest.Load() != v {
+	if w.term.latest.Load() != v {
 		return nil
 	}
-	if heir := w.heirs[job.name]; heir != nil {
+	if heir := w.heirs[job.name]; heir != nil && !isCalled {
 		job.heir, err = w.bequeath(job, heir, since)
 	}
-	if err == nil {
+	if err == nil && !isCalled {
 		job.isRemoved, err = w.term.hold.Remove(w.term.ctx, job.name, job.ModRevision, job.heir)
+	}
+	if err == nil && !job.isRemoved && w.unpaired[job.name] {
+		return w.forgetProgram(job)
 	}
 	return err
 }
 
-// bequeath returns the record with which heir continues a vanished job. It returns nil if heir has a history of its own.
+// forgetProgram keeps a removed line, whose run may never end, from matching a later edit of another line with the same program.
+func (w *sweeper) forgetProgram(job *vanishedJob) error {
+	line := jobrecord.LineOf(&job.Record)
+	if line.Program == "" {
+		return nil
+	}
+	line.Program = ""
+	jobrecord.SetLine(&job.Record, line)
+	value, err := job.Record.Encode()
+	if err == nil {
+		_, err = w.term.hold.Write(w.term.ctx, job.name, value, job.ModRevision) // If another writer came first, the next sweep repeats this.
+	}
+	return err
+}
+
+// bequeath returns the record with which heir continues a vanished job, or nil if there is nothing to pass on.
 func (w *sweeper) bequeath(job *vanishedJob, heir *Job, since time.Time) (*Heir, error) {
 	found, err := w.term.hold.Read(w.term.ctx, heir.Name)
-	if err != nil || found.Record.Last() != nil {
+	r, now := found.Record, found.Clock.Now
+	isRollback := jobrecord.SuccessionOf(&job.Record).TakesOver == heir.Name
+	switch {
+	case err != nil:
 		return nil, ignoreInvalid(found, err)
+	case isRollback && job.Record.Paused(now) && !r.Paused(now):
+		jobrecord.CopyPause(&r, job.Record.Pause, now)
+	case isRollback || r.Last() != nil:
+		return nil, nil
+	default:
+		r = jobrecord.TakeOver(r, job.Record, now)
+		jobrecord.Declare(&r, heir.Schedule, since)
 	}
-	r := jobrecord.TakeOver(found.Record, job.Record, found.Clock.Now)
-	jobrecord.Declare(&r, heir.Schedule, since)
 	value, err := r.Encode()
 	return &Heir{Job: heir.Name, Record: value, ModRevision: found.ModRevision}, err
 }

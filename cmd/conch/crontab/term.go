@@ -84,7 +84,8 @@ func (t *term) since(v *version, cluster time.Time) time.Time {
 // holdsBack reports whether a job must not run yet, because it may be the new name of a vanished job, and no sweep has dealt with that.
 // t may be nil.
 func (t *term) holdsBack(r *once.Record) bool {
-	return t != nil && t.latest.Load().vanished.Load() == nil && (r.Last() == nil || jobrecord.SuccessionOf(r).WaitsFor != nil)
+	isNew := r.Last() == nil || jobrecord.IsUndeclared(r) || jobrecord.SuccessionOf(r).WaitsFor != nil
+	return t != nil && isNew && t.latest.Load().vanished.Load() == nil
 }
 
 // updateSuccession removes the jobs that are no longer vanished from those that a new job waits for, and reports whether the record has

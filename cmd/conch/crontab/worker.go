@@ -218,8 +218,8 @@ func (w *worker) decide() (decision, error) {
 	if err := w.checkAccess(); err != nil {
 		return decision{}, err
 	}
-	if found.ModRevision == 0 && w.term.holdsBack(&found.Record) { // The sweeper declares the job, possibly with a pause.
-		return decision{delay: pollInterval}, nil
+	if (found.ModRevision == 0 || jobrecord.IsUndeclared(&found.Record)) && w.term.holdsBack(&found.Record) {
+		return decision{delay: pollInterval}, nil // The sweeper declares the job, possibly with a pause.
 	}
 	w.logMissed(w.state.settleSuperseded(&found.Record))
 	w.noteContest(&found.Record)

@@ -30,7 +30,7 @@ func (l *jobLock) withCrontabMark(record []byte) []byte {
 		return record
 	}
 	r, err := once.Parse(record)
-	if err != nil || !jobrecord.SetInCrontab(&r, true) {
+	if err != nil || !jobrecord.MarkUndeclared(&r) {
 		return record
 	}
 	if marked, err := r.Encode(); err == nil {
