@@ -38,10 +38,10 @@ func (m raftMachine) SnapshotBytes() int64 {
 	return size
 }
 
-// FreeDiskBytes lets the Raft group keep its log short while the disk is low on space.
+// FreeDiskBytes lets the Raft group keep its log short while the disk is low on space. All cells of the node may need their snapshots at
+// once, so each gets only its share.
 func (m raftMachine) FreeDiskBytes() uint64 {
-	_, free := m.server.cfg.disk.Space()
-	return free
+	return m.server.cfg.disk.Share(&m.server.diskClaim, m.Machine().Store().SnapshotBytes())
 }
 
 // memoryUsage returns the node's last measurement of its memory. Only the loop may call it.

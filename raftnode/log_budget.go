@@ -41,7 +41,7 @@ type meteredMachine interface {
 	AppliedRequests() uint64
 	// SnapshotBytes estimates the size of a snapshot of the current state.
 	SnapshotBytes() int64
-	// FreeDiskBytes returns the last measured free space of the replica's disk, or 0 if it is unknown. It does not block.
+	// FreeDiskBytes returns the replica's share of the last measured free space of its disk, or 0 if it is unknown. It does not block.
 	FreeDiskBytes() uint64
 }
 
