@@ -132,6 +132,8 @@ type mailProbe struct {
 	isMailed           bool // under cron
 	// isFailure says that conch cron sends a mail that names the failure, which is in the row "Failures" of docs/scheduling.md.
 	isFailure bool
+	// isBackground says that only cron may mail the output, when the work ends. That is in the row "Background output".
+	isBackground bool
 }
 
 // mailProbes precede the other probes, because no line can unset MAILTO.
@@ -141,7 +143,7 @@ var mailProbes = []mailProbe{
 	{command: "exit 1"},
 	{variables: "MAILTO=ops", command: "echo one; echo . >&2; echo three", isMailed: true},
 	{command: "true"},
-	{command: "(" + inDirectory + awaitRelease + "; echo late) &"},
+	{command: "(" + inDirectory + awaitRelease + "; echo late) &", isBackground: true},
 	{command: "exit 2", isFailure: true},
 	{
 		variables: "MAILFROM=cron@example.com\nCONTENT_TYPE=text/html; charset=UTF-8\nCONTENT_TRANSFER_ENCODING=7bit",
@@ -186,6 +188,9 @@ func compareMails(t *testing.T, debian, conch *cronReplica) {
 	fromConch := readMailbox(t, conch)
 	for _, p := range mailProbes {
 		want, got := fromDebian[p.command], fromConch[p.command]
+		if p.isBackground {
+			want = ""
+		}
 		if want != "" && !p.isMailed {
 			t.Errorf("%s: cron has sent %q, want no mail", p.command, want)
 		}
@@ -311,7 +316,7 @@ func TestDifferencesFromDebianCronAreDocumentedAndShownByCheck(t *testing.T) {
 	programs.Require(t, "bash")
 	t.Parallel()
 	dir, manual := t.TempDir(), fileText(repository, "docs/scheduling.md")
-	rows := []string{"Failures", "Mail format"}
+	rows := []string{"Failures", "Mail format", "Background output"}
 	for _, p := range cronProbes {
 		rows = append(rows, p.docsRow)
 	}
