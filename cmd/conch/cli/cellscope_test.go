@@ -106,7 +106,6 @@ func (p *cellProbe) validArguments(cmd *cobra.Command) []string {
 		"once":             "x --every 1h -- true",
 		"once run":         "x -- true",
 		"elect":            "x -- true",
-		"supervise":        "-- true",
 	}[path]
 	if !ok {
 		_, rest, _ = strings.Cut(cmd.Example, "conch "+path)
@@ -140,6 +139,9 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 		if !cmd.HasParent() || (cmd.HasSubCommands() && app.CommandPath(cmd) != "once") {
 			return // a group only lists its subcommands
 		}
+		if app.CommandPath(cmd) == "supervise" {
+			return // it may replace this process by its program; see TestSupervisorHandsOverOnlyAfterAllWorkHasEnded
+		}
 		for source, env := range sources {
 			if app.ScopeOf(cmd) == app.ScopeServer && source == "the file" {
 				continue // the server would start; see TestServeIgnoresCellSettingInConfigFile
@@ -159,9 +161,6 @@ func TestNoCommandSilentlyIgnoresCellSetting(t *testing.T) {
 			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesFlagsAndVariablesToJobEnvironment
 				ok = got.code == 0
 				wantOutcome = "exit code 0"
-			case app.CommandPath(cmd) == "supervise": // it connects for a session; see TestSupervisorHandsOverOnlyAfterAllWorkHasEnded
-				ok = got.code == 0 && len(cells) == 0
-				wantOutcome = "exit code 0 and no connection"
 			case s == app.ScopeCell:
 				ok = only("team") || (len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`))
 				wantOutcome = `only the cell team, or no connection, exit code 1 and 'no data of cell "team"' in stderr`
