@@ -44,9 +44,9 @@ func searchSeeds(ctx context.Context, e *executor, length time.Duration) []resul
 
 // propertyTests lists the packages whose tests take their seed from seedVariable.
 var propertyTests = []string{
-	"coordinator", "coordinator/cell", "coordinator/internal/jobplan", "coordinator/machine", "coordinator/rbac", "coordinator/store",
-	"coordinator/watch", "coordinator/webui", "elections", "frontend/zookeeper/znode", "internal/jobrecord", "internal/record", "locks",
-	"raftnode", "raftnode/transport", "sessions",
+	"coordinator", "coordinator/cell", "coordinator/internal/backup", "coordinator/internal/jobplan", "coordinator/machine",
+	"coordinator/rbac", "coordinator/store", "coordinator/watch", "coordinator/webui", "elections", "frontend/zookeeper/znode",
+	"internal/jobrecord", "internal/record", "locks", "raftnode", "raftnode/transport", "sessions",
 }
 
 // seedSteps returns some minutes of the tests that otherwise have fixed seeds.

@@ -158,7 +158,7 @@ func TestLeadershipMovesOnTransferCrashAndExit(t *testing.T) {
 			t.Errorf("history entry %d has the token %d, want more than the previous %d", i, x.Token, history.Tenures[i-1].Token)
 		}
 	}
-	if want := "a, ready transferred; d ended; b released; a released; "; told != want {
+	if want := "a, ready transferred; d expired; b released; a released; "; told != want {
 		t.Errorf("elections history lists the values and end reasons %q, want %q", told, want)
 	}
 	if out := c.mustRun("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {

@@ -277,7 +277,8 @@ func (w *sweeper) forgetProgram(job *vanishedJob) error {
 	jobrecord.SetLine(&job.Record, line)
 	value, err := job.Record.Encode()
 	if err == nil {
-		_, err = w.term.hold.Write(w.term.ctx, job.name, value, job.ModRevision) // If another writer came first, the next sweep repeats this.
+		// If another writer came first, the next sweep repeats this.
+		_, err = w.term.hold.Write(w.term.ctx, job.name, value, job.ModRevision)
 	}
 	return err
 }

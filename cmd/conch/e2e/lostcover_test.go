@@ -102,7 +102,7 @@ conch auth credential revoke $(cut -d _ -f 2 gone.token)`)
 	mail := installSendmail(t, s.dir, "#!/bin/sh\ncat >>"+s.dir+"/mails\n") + "MAILTO=ops\n"
 	for _, name := range []string{"gone", "gone", "cron"} {
 		s.writeExecutable("crontab", as(name)+mail+"# conch: backup\n@yearly true\n")
-		s.expectOutput("XDG_CACHE_HOME=$PWD/cache conch cron crontab || echo code $?", "the cluster denies every job", "code 1")
+		s.expectOutput("XDG_CACHE_HOME=$PWD/cache conch cron crontab || echo code $?", "because no job can run", "code 1")
 	}
 	if mails := fileText(s.dir, "mails"); strings.Count(mails, "Subject:") != 1 || !strings.Contains(mails, "revoked") {
 		t.Errorf("after three starts, the mails are %q, want one about the revoked token", mails)
