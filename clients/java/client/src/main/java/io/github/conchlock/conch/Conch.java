@@ -14,8 +14,8 @@ import java.util.Objects;
 import java.util.Optional;
 
 /**
- * A client of one cluster. Create one for the application, and share it between threads. It connects at its first call, and uses one
- * connection and three daemon threads for any number of locks.
+ * A client of one cluster. Create one for the application, and share it between threads. It connects at its first call, and uses two
+ * connections and a few daemon threads for any number of locks.
  *
  * <pre>{@code
  * try (Conch conch = Conch.fromEnvironment()) {
