@@ -7,6 +7,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/rbac"
+	"github.com/conch-lock/conch/sessions"
 	"github.com/conch-lock/conch/testkit/testnet"
 )
 
@@ -187,4 +189,28 @@ func TestCellBelowLevel8MarksNobody(t *testing.T) {
 			t.Errorf("%d of %d waiters are disconnected, want 0 of 1", l.GetDisconnectedCount(), l.GetWaiterCount())
 		}
 	})
+}
+
+// TestNodesOwnCommandsTakeEffectWithAuthentication covers the commands that no client has authorized.
+func TestNodesOwnCommandsTakeEffectWithAuthentication(t *testing.T) {
+	b := newAuthHarness(t, rbac.On, "client")
+	st, session := b.loginAs("other"), sessions.ID(b.openSession("me"))
+	b.sendRequest(st, acquireOf(b.openSession("other"), 1, "x")) // gives the history a revision
+	m := b.server.cell.Machine()
+	for _, op := range []machine.Op{
+		&machine.Presence{Sessions: []sessions.ID{session}},
+		&machine.Compact{Revision: m.Store().Revision()},
+	} {
+		code := machine.NotEnabled
+		_ = b.Do(func() {
+			b.server.cell.Submit(b.server.loop.Now(), op, func(r machine.Reply, _ error) { code = r.Code })
+		})
+		if code != machine.OK {
+			t.Errorf("the node's %T got the code %d, want OK", op, code)
+		}
+	}
+	if !m.Sessions().IsDisconnected(session) {
+		t.Error("the session is not marked as disconnected")
+	}
+	b.stopAndCheck(st)
 }

@@ -55,6 +55,7 @@ type AppliedEntry struct {
 	Grants     []*machine.ClaimState // from replies and events, in token order
 	Situations []coverage.Situation  // the situations that the entry covered
 
+	outdated           []Command        // the commands that Responses omits
 	presenceChanges    []presenceChange // set by PresenceChecker
 	lockRecords        []lockRecord     // set by HolderChecker
 	capacityRejections [][]locks.Item   // set by FIFOChecker: the waiting claims that were rejected for their capacity
@@ -90,6 +91,7 @@ func NewAppliedEntry(index uint64, m *machine.Machine, commands []Command, out m
 func (e *AppliedEntry) addResponse(c Command, reply machine.Reply) {
 	if reply.Code == machine.Outdated {
 		e.cover(CommandReauthorized)
+		e.outdated = append(e.outdated, c)
 		return
 	}
 	e.Responses = append(e.Responses, &Response{Command: c, Reply: reply})

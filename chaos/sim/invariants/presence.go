@@ -56,7 +56,12 @@ func (c *PresenceChecker) Check(e *AppliedEntry) error {
 		}
 	}
 
-	// 2. Follow the commands in order.
+	// 2. Follow the commands in order. No node repeats a report, so access control must not reject one.
+	for _, command := range e.outdated {
+		if o, ok := command.Op.(*machine.Presence); ok {
+			return fmt.Errorf("access control rejected a node's report about the sessions %v", o.Sessions)
+		}
+	}
 	for r := range e.validResponses {
 		c.recordResponse(e, r)
 	}
