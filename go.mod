@@ -15,7 +15,7 @@ require (
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/klauspost/compress v1.21.1
 	github.com/minio/minio-go/v7 v7.4.1
-	github.com/planetscale/vtprotobuf v0.6.1
+	github.com/planetscale/vtprotobuf v0.6.2
 	github.com/prometheus/client_golang v1.25.0
 	github.com/rs/zerolog v1.36.0
 	github.com/spf13/cobra v1.10.2
@@ -72,6 +72,6 @@ require (
 	github.com/zeebo/xxh3 v1.1.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/net v0.65.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20261214173527-5f09e1c32006 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5 // indirect
 	gopkg.in/ini.v1 v1.67.3 // indirect
 )

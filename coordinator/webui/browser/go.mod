@@ -5,8 +5,8 @@ go 1.27.0
 replace github.com/conch-lock/conch => ../../../
 
 require (
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 )
 
@@ -17,7 +17,7 @@ require (
 	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/mattn/go-colorable v0.1.16 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1 // indirect
+	github.com/planetscale/vtprotobuf v0.6.2 // indirect
 	github.com/rs/zerolog v1.36.0 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
 	github.com/tidwall/buntdb v1.4.0 // indirect
