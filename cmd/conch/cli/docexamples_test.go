@@ -190,6 +190,9 @@ func TestDocumentedExampleCommandsCauseNoUsageError(t *testing.T) {
 			if i := slices.Index(words, packagedSecretFile); i > 0 {
 				words[i] = newSecretFile(t)
 			}
+			if i := slices.Index(words, "--"); i > 0 && words[1] == "supervise" { // Outside Linux, the program would replace this process.
+				words[i+1] = filepath.Join(home, "missing")
+			}
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
 			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ") ||
 				strings.Contains(errs, "the input has no access token") || strings.Contains(errs, "the crontab has no jobs")
