@@ -5,11 +5,11 @@ import java.util.List;
 
 /** Runs a function under a lease on the current thread, and interrupts the thread if the lease is lost. */
 final class LockScope {
-  private static final ThreadLocal<LockScope> INNERMOST = new ThreadLocal<>();
+  private static final ScopedValue<LockScope> INNERMOST = ScopedValue.newInstance();
 
   private final Claim claim;
   private final Thread thread = Thread.currentThread();
-  private final LockScope outer = INNERMOST.get();
+  private final LockScope outer = innermost();
   private volatile boolean running = true; // changes under the monitor of this object
   /** The thread's interrupt flag was set by this scope, and not by someone else. */
   private volatile boolean ownsInterrupt;
@@ -19,10 +19,16 @@ final class LockScope {
     this.claim = claim;
   }
 
+  /** Returns the current thread's innermost scope, or null. A subtask of a StructuredTaskScope inherits the value, but not the locks. */
+  private static LockScope innermost() {
+    LockScope scope = INNERMOST.isBound() ? INNERMOST.get() : null;
+    return scope != null && scope.thread == Thread.currentThread() ? scope : null;
+  }
+
   /** Returns the tokens of the locks whose functions the current thread is in, for deadlock detection. */
   static List<Long> enclosingTokens(Core core) {
     List<Long> tokens = new ArrayList<>();
-    for (LockScope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
+    for (LockScope scope = innermost(); scope != null; scope = scope.outer) {
       if (scope.claim.core == core && !scope.claim.spec.isElection() && !scope.claim.ended.isDone()) {
         tokens.add(scope.claim.grant.token());
       }
@@ -33,7 +39,7 @@ final class LockScope {
   /** Returns the locks and leaderships of all clients whose functions the current thread is in. */
   static List<Claim> enclosingClaims() {
     List<Claim> claims = new ArrayList<>();
-    for (LockScope scope = INNERMOST.get(); scope != null; scope = scope.outer) {
+    for (LockScope scope = innermost(); scope != null; scope = scope.outer) {
       claims.add(scope.claim);
     }
     return claims;
@@ -52,10 +58,10 @@ final class LockScope {
   static <L extends Lease, T, E extends Exception> T run(L lease, Conch.Work<L, T, E> work) throws E {
     lease.check();
     LockScope scope = new LockScope(lease.claim);
-    scope.enter();
+    scope.interruptOnLoss();
     T result;
     try {
-      result = work.call(lease);
+      result = ScopedValue.where(INNERMOST, scope).call(() -> work.call(lease));
     } catch (Error e) {
       scope.noteInterruption(e);
       throw e;
@@ -82,8 +88,7 @@ final class LockScope {
     return result;
   }
 
-  private void enter() {
-    INNERMOST.set(this);
+  private void interruptOnLoss() {
     synchronized (claim.core) {
       claim.ended.thenRun(() -> {
         if (running && !claim.wasReleasedWhileHeld && !claim.transferring) {
@@ -149,11 +154,6 @@ final class LockScope {
       if (ownsInterrupt) {
         Thread.interrupted();
       }
-    }
-    if (outer == null) {
-      INNERMOST.remove();
-    } else {
-      INNERMOST.set(outer);
     }
     // The interrupt that was just cleared may also have been meant for an enclosing function.
     for (LockScope scope = outer; scope != null && ownsInterrupt; scope = scope.outer) {
