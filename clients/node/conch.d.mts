@@ -22,6 +22,8 @@
 export type Options = {
     /**
      * The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
+     * If a blocked event loop has not taken a grant within 15 s, the grant goes back, and the call queues again. A job, or a call whose
+     * wait is over, fails after ten such missed grants.
      */
     waitMs?: number;
     /**
@@ -39,7 +41,8 @@ export type Options = {
     labels?: Record<string, string>;
     /**
      * How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
-     * default. Cancelled work that ends with an exception gets the same time to stop.
+     * default. Cancelled work that ends with an exception gets the same time to stop. An exit of the process waits for the rest of that
+     * time if a child process or a thread may still work, and always in Bun and Deno.
      */
     lockDelayMs?: number;
     /**
@@ -47,7 +50,8 @@ export type Options = {
      */
     atLeastMs?: number;
     /**
-     * The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
+     * The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED. The limit for an
+     * untaken grant is then a tenth of this time, if that is under 15 s.
      */
     atMostMs?: number;
 };
@@ -355,7 +359,7 @@ export type ClientOptions = {
     cell?: string;
     /**
      * Logs elections,
-     * losses, failovers and retries.
+     * losses, failovers and retries. NODE_DEBUG=conch prints these messages to standard error.
      */
     logger?: {
         info(message: string): void;
@@ -470,7 +474,8 @@ declare class Client {
     elect: Take<ElectOptions>;
     /**
      * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
-     * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+     * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it. If work has not returned one
+     * lock delay after a loss, lead logs an error, or emits a process warning with the code LOSS_IGNORED.
      *
      * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
      * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
@@ -555,7 +560,8 @@ declare const lock: Take<LockOptions>;
 declare const elect: Take<ElectOptions>;
 /**
  * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
- * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+ * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it. If work has not returned one
+ * lock delay after a loss, lead logs an error, or emits a process warning with the code LOSS_IGNORED.
  *
  * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only

@@ -50,7 +50,8 @@ export const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...
 
 /**
  * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
- * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+ * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it. If work has not returned one
+ * lock delay after a loss, lead logs an error, or emits a process warning with the code LOSS_IGNORED.
  *
  * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
  * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only

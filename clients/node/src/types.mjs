@@ -7,14 +7,18 @@
  * The options that locks and elections share.
  * @typedef {object} Options
  * @property {number} [waitMs] The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
+ *   If a blocked event loop has not taken a grant within 15 s, the grant goes back, and the call queues again. A job, or a call whose
+ *   wait is over, fails after ten such missed grants.
  * @property {number} [ttlMs] How long the lock stays valid without a renewal; 10,000 by default. The lock delay follows.
  * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted, but if the work then
  *   throws, the next holder waits for the lock delay.
  * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
  * @property {number} [lockDelayMs] How much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5,500 by
- *   default. Cancelled work that ends with an exception gets the same time to stop.
+ *   default. Cancelled work that ends with an exception gets the same time to stop. An exit of the process waits for the rest of that
+ *   time if a child process or a thread may still work, and always in Bun and Deno.
  * @property {number} [atLeastMs] The minimum hold time, for which nobody else gets the lock, even after an earlier release.
- * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
+ * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED. The limit for an
+ *   untaken grant is then a tenth of this time, if that is under 15 s.
  */
 /**
  * The options that only locks have.
@@ -154,7 +158,7 @@
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
  * @property {string} [cell] The name of the cell; by default the cell in the URL, the value of CONCH_CELL, or "default".
  * @property {{ info(message: string): void, warn(message: string): void, error?(message: string): void }} [logger] Logs elections,
- *   losses, failovers and retries.
+ *   losses, failovers and retries. NODE_DEBUG=conch prints these messages to standard error.
  */
 
 export {};
