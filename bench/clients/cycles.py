@@ -6,9 +6,10 @@ import importlib
 import os
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Callable, List
+from typing import Any
 
 Lock = Callable[[str], Any]  # returns a context manager for the lock with this name
 
@@ -29,11 +30,11 @@ async def cycle_in_task(lock: Lock, name: str, end: float) -> int:
     return cycles
 
 
-async def cycle_in_tasks(lock: Lock, names: List[str], end: float) -> int:
+async def cycle_in_tasks(lock: Lock, names: list[str], end: float) -> int:
     return sum(await asyncio.gather(*(cycle_in_task(lock, name, end) for name in names)))
 
 
-def cycle_in_threads(lock: Lock, names: List[str], end: float) -> int:
+def cycle_in_threads(lock: Lock, names: list[str], end: float) -> int:
     with ThreadPoolExecutor(len(names)) as pool:
         return sum(pool.map(lambda name: cycle_in_thread(lock, name, end), names))
 

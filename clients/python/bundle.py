@@ -1,7 +1,5 @@
 """Generates conch.py, the single-file client, from the modules in src/conch. With --check it only compares."""
 
-from __future__ import annotations
-
 import argparse
 import ast
 import sys
@@ -54,6 +52,8 @@ class Module:
 def defined_names(node: ast.stmt) -> list[str]:
     if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)):
         return [node.name]
+    if isinstance(node, ast.TypeAlias):
+        return [node.name.id]
     if isinstance(node, ast.If):
         return [name for child in node.body + node.orelse for name in defined_names(child)]
     targets = node.targets if isinstance(node, ast.Assign) else [node.target] if isinstance(node, ast.AnnAssign) else []
@@ -72,8 +72,8 @@ def load(package: Path, name: str, loaded: dict[str, Module], importers: tuple[s
 
 
 def format_imports(imports: set[tuple[str, str]]) -> str:
-    lines = ["from __future__ import annotations", "", *(f"import {module}" for module, name in sorted(imports) if not name)]
-    for module in sorted({module for module, name in imports if name} - {"__future__"}):
+    lines = [f"import {module}" for module, name in sorted(imports) if not name]
+    for module in sorted({module for module, name in imports if name}):
         names = ", ".join(sorted(name for source, name in imports if source == module and name))
         line = f"from {module} import {names}"
         if len(line) > COLUMNS:

@@ -13,7 +13,7 @@ const (
 
 func (s *schema) python() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\"\"\"The protocol's messages, for the codec. %s\"\"\"\n\nfrom __future__ import annotations\n\n", generatedNotice)
+	fmt.Fprintf(&b, "\"\"\"The protocol's messages, for the codec. %s\"\"\"\n\n", generatedNotice)
 	fmt.Fprintf(&b, "# fmt: off\n# %s\n_MESSAGES: dict[str, str] = {\n", messagesComment)
 	for _, e := range s.messageEntries() {
 		fmt.Fprintf(&b, "    %q: \"%s\",\n", e.name, strings.Join(wrap(e.items, ","), "\"\n        \""))

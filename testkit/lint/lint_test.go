@@ -87,7 +87,11 @@ func TestLintersAcceptGoodAndRejectBadFiles(t *testing.T) {
 		"good.sh":     "#!/bin/sh\necho \"$1\"\n",
 	}
 	bad := map[string]map[string]string{
-		"ruff":       {"test_unused.py": "import os\n"},
+		"ruff": {
+			"test_unused.py":     "import os\n",
+			"test_old_syntax.py": "from typing import Optional\n\nLIMIT: Optional[int] = None\n",
+			"test_future.py":     "from __future__ import annotations\n",
+		},
 		"mypy":       {"untyped.py": untyped},
 		"oxlint":     {"undefined.test.mjs": "console.log(misspelled);\n"},
 		"shellcheck": {"testdata/run": "#!/bin/sh\nrm $1\n"},

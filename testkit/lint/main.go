@@ -38,12 +38,12 @@ func configuredLinters(root string) []linter {
 		{
 			language: python,
 			command:  []string{"ruff", "check", "--quiet", "--no-cache", "--config", config("ruff.toml")},
-			install:  "install it from conda-forge or PyPI",
+			install:  "install it from PyPI",
 		},
 		{
 			language:    python,
 			command:     []string{"mypy", "--config-file", config("mypy.ini")},
-			install:     "install it from conda-forge or PyPI",
+			install:     "install it from PyPI",
 			typeChecker: true,
 		},
 		{

@@ -1,7 +1,5 @@
 """Runs calls as tasks of asyncio: callers.py DIRECTORY_OF_CLIENT. callers.go describes its input and output."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

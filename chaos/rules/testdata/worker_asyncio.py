@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 import time
-from typing import Awaitable, Optional
+from collections.abc import Awaitable
 
 import conch
 
@@ -58,7 +58,7 @@ async def work(client: conch.AsyncClient) -> None:
         say("working")
 
 
-async def run_locked(client: conch.AsyncClient, wait: Optional[float]) -> None:
+async def run_locked(client: conch.AsyncClient, wait: float | None) -> None:
     async with client.lock("billing/outbox", wait=wait):
         await work(client)
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import threading
 import time
-from typing import Callable, Optional
+from collections.abc import Callable
 
 import conch
 
@@ -43,7 +43,7 @@ def work(lock: conch.Claim) -> None:
         say("working")
 
 
-def run_locked(wait: Optional[float]) -> None:
+def run_locked(wait: float | None) -> None:
     with conch.lock("billing/outbox", wait=wait) as lock:
         work(lock)
 

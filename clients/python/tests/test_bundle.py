@@ -25,6 +25,7 @@ def test_modules_are_short():
     "code, problem",
     [
         ("a = 2", "a is defined in both _a and __init__"),
+        ("type a = int", "a is defined in both _a and __init__"),
         ("os = 2", "os is defined in both"),
         ("import json as j", "must not rename"),
         ("b = 2\nimport json", "imports must precede"),

@@ -5,6 +5,7 @@ import inspect
 import logging
 import os
 import pickle
+import runpy
 import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -13,7 +14,7 @@ from decimal import Decimal
 import conch
 import pytest
 from relay import DROP
-from support import TIMEOUT, async_until, free, raises, rpc, shown, until
+from support import PACKAGE, TIMEOUT, async_until, free, raises, rpc, shown, until
 
 
 def test_released_names():
@@ -38,6 +39,30 @@ def test_all_public_annotations_can_be_resolved():
         typing.get_type_hints(public)
         for name, method in inspect.getmembers(public, inspect.isfunction):
             assert name.startswith("_") or "return" in typing.get_type_hints(method), name
+
+
+def test_all_annotations_can_be_evaluated_in_the_single_file():
+    """Python evaluates an annotation only when a tool asks for it. In a class, a method such as set then hides the built-in type."""
+    single_file = runpy.run_path(str(PACKAGE.parents[1] / "conch.py"), run_name="single_file")
+    for value in single_file.values():
+        if getattr(value, "__module__", None) == "single_file":
+            for annotated in value, *(vars(value).values() if inspect.isclass(value) else ()):
+                if inspect.isclass(annotated) or inspect.isfunction(annotated):
+                    inspect.get_annotations(annotated)
+
+
+def test_callbacks_may_have_annotations_that_only_a_type_checker_can_resolve(client, name):
+    def on_lost(error: ImportedForTypeChecker):  # noqa: F821
+        pass
+
+    def job(lock: ImportedForTypeChecker, run):  # noqa: F821
+        return "done"
+
+    with client.lock(name, on_lost=on_lost):
+        pass
+    assert client.once(name, job, every=3600).value == "done"
+    with pytest.raises(TypeError, match="must accept the two arguments"):
+        client.once(name, on_lost, every=3600)
 
 
 def test_endpoints_as_a_list(name, relay, caplog):

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import time
-from datetime import timedelta, timezone
+from datetime import UTC, timedelta, timezone
 
 import conch
 import pytest
@@ -111,7 +111,7 @@ def test_a_wrong_clock_is_reported(name, monkeypatch):
 
 
 def test_invalid_options_do_not_use_up_the_period(name):
-    assert conch.once(name + "/valid", lambda *_: None, cron=YEARLY, grace=1, attempts=1, zone=timezone.utc)
+    assert conch.once(name + "/valid", lambda *_: None, cron=YEARLY, grace=1, attempts=1, zone=UTC)
     for options, problem in [
         ({"cron": "61 * * * *"}, "minute"),
         ({"cron": ""}, "cron is empty"),

@@ -4,7 +4,7 @@ import asyncio
 import json
 import os
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 import conch
 import pytest
@@ -152,11 +152,11 @@ def test_a_machine_whose_zone_has_no_name_uses_its_offset(name, monkeypatch, var
 
 
 def test_a_period_ends_at_the_local_time_after_the_offset_has_changed(name):
-    change = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
+    change = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
 
     class Changing(Unnamed):
         def fromutc(self, t):
-            utc = t.replace(tzinfo=timezone.utc)
+            utc = t.replace(tzinfo=UTC)
             return utc.astimezone(timezone(timedelta(hours=-4 if utc < change else -5)))
 
     at = f"{(change - timedelta(hours=12)).astimezone(Changing()):%H:%M}"

@@ -17,15 +17,10 @@ the lock as lost before the cluster can grant it to another client.
 
 import atexit
 
-# typing.get_type_hints looks up the annotations of the public dataclasses in this module.
-from datetime import datetime  # noqa: F401
-from typing import Mapping, Optional  # noqa: F401
-
 from ._claim import AsyncClaim, Claim
 from ._client import AsyncClient, Client
 from ._default import elect, get, lead, lock, once, resize
 from ._errors import ConchError, Lost, NotGranted
-from ._events import _T  # noqa: F401
 from ._exit import _finish_at_exit
 from ._job_result import JobResult, JobRun
 from ._messages import Candidate, Predecessor

@@ -1,9 +1,6 @@
 """Requests that a caller waits for."""
 
-from __future__ import annotations
-
 import math
-from typing import Optional
 
 from ._clock import _wall_clock
 from ._codec import _Message
@@ -21,7 +18,7 @@ class _Outcome(_Event):
     def __init__(self) -> None:
         super().__init__()
         self.response: _Message = {}
-        self.error: Optional[Exception] = None
+        self.error: Exception | None = None
 
     def succeed(self, response: _Message) -> None:
         if not self.is_set:
@@ -50,7 +47,7 @@ class _Call(_Task):
         self._operation, self._fields = operation, fields
         self.outcome = _Outcome()
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         return self._operation, self._fields
 
     def on_response(self, link: _Link, operation: str, response: _Message) -> None:
@@ -74,7 +71,7 @@ class _Call(_Task):
 class _PlanCall(_Call):
     """A request PlanRun, which says who calls and when. The cluster compares that time with its own clock."""
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         caller = {key: value for key, value in _labels().items() if key in ("host", "user")}
         return self._operation, {**caller, **self._fields, "calledUnixMs": _wall_clock()}
 
@@ -82,10 +79,10 @@ class _PlanCall(_Call):
 class _ResizeCall(_Call):
     """A late copy of a resize would undo a later resize, so the request is sent again only after a definite rejection."""
 
-    _checked_link: Optional[_Link] = None  # has just led to a node with a quorum
+    _checked_link: _Link | None = None  # has just led to a node with a quorum
     _may_take_effect = False
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         if link is not self._checked_link:
             return "whoAmI", {}
         self._checked_link, self._may_take_effect = None, True

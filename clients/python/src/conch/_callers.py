@@ -1,7 +1,5 @@
 """Identifies who calls a lock object, for the methods that are not told which acquisition they mean."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
@@ -9,7 +7,7 @@ import weakref
 from concurrent.futures import Future
 from contextvars import ContextVar
 from types import FrameType
-from typing import Any, Optional, Protocol, Union
+from typing import Any, Protocol
 
 from ._green import _green
 
@@ -18,7 +16,7 @@ class _Greenlet(Protocol):
     dead: bool
 
 
-_Runner = Union["asyncio.Task[Any]", "Future[Any]", threading.Thread, _Greenlet]
+type _Runner = asyncio.Task[Any] | Future[Any] | threading.Thread | _Greenlet
 
 
 class _Caller:
@@ -32,10 +30,10 @@ class _Caller:
         self.runner = weakref.ref(runner)
 
 
-_current_caller: ContextVar[Optional[_Caller]] = ContextVar("conch caller", default=None)
+_current_caller: ContextVar[_Caller | None] = ContextVar("conch caller", default=None)
 
 
-def _running_task() -> Optional[asyncio.Task[Any]]:
+def _running_task() -> asyncio.Task[Any] | None:
     loop = asyncio._get_running_loop()  # get_running_loop raises RuntimeError, which a signal handler may raise too
     return asyncio.current_task(loop) if loop else None
 
@@ -49,12 +47,12 @@ def _caller() -> _Caller:
     return caller
 
 
-def _thread_or_greenlet() -> Union[threading.Thread, _Greenlet]:
+def _thread_or_greenlet() -> threading.Thread | _Greenlet:
     green = _green()
     return green.current() if green else threading.current_thread()
 
 
-def _executor_job() -> Optional[Future[Any]]:
+def _executor_job() -> Future[Any] | None:
     """Return the future of the running job in a ThreadPoolExecutor with several threads.
 
     Such jobs count as separate callers, so that one can release() for another. This executor gives its jobs no context of their own,
@@ -66,7 +64,7 @@ def _executor_job() -> Optional[Future[Any]]:
     executor = (thread.get("_args") or [None])[0]
     if not isinstance(executor, weakref.ref) or getattr(executor(), "_max_workers", 0) == 1:
         return None
-    frame: Optional[FrameType] = sys._getframe()
+    frame: FrameType | None = sys._getframe()
     while frame:
         if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == "concurrent.futures.thread":
             future = getattr(frame.f_locals.get("self"), "future", None)
@@ -76,13 +74,13 @@ def _executor_job() -> Optional[Future[Any]]:
     return None
 
 
-def _is_stranded(caller: Optional[_Caller]) -> bool:
+def _is_stranded(caller: _Caller | None) -> bool:
     """Report whether a caller is an unfinished task of a closed event loop."""
     runner = caller.runner() if caller else None
     return isinstance(runner, asyncio.Task) and not runner.done() and runner.get_loop().is_closed()
 
 
-def _has_ended(caller: Optional[_Caller]) -> bool:
+def _has_ended(caller: _Caller | None) -> bool:
     """Report whether a caller has ended. None stands for one that was garbage collected."""
     runner = caller.runner() if caller else None
     if isinstance(runner, threading.Thread):

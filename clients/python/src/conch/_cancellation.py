@@ -1,11 +1,8 @@
 """Decides whether a cancellation has ended the work under a lock. Threads and child processes of such work may still run."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import weakref
-from typing import List, Optional, Set
 
 from ._callers import _running_task
 
@@ -30,8 +27,8 @@ class _CancellationCheck:
 
     def _stems_from_cancellation(self, error: BaseException) -> bool:
         """Find a cancellation within the work. asyncio.timeout and TaskGroup leave no trace of it in the task."""
-        seen: Set[int] = {self._handled_id}
-        pending: List[Optional[BaseException]] = [error]
+        seen: set[int] = {self._handled_id}
+        pending: list[BaseException | None] = [error]
         while pending:
             cause = pending.pop()
             if cause is None or id(cause) in seen:

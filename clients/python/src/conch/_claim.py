@@ -1,12 +1,11 @@
 """The lock objects of the public API."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import warnings
+from collections.abc import Coroutine
 from types import TracebackType
-from typing import Any, Coroutine, List, Optional, Type, TypeVar, Union
+from typing import Any, Self
 
 from ._callers import _Caller, _caller
 from ._cancellation import _CancellationCheck
@@ -22,15 +21,13 @@ from ._messages import Candidate, Predecessor, _lossy_value, _utf8
 from ._options import _Duration, _timeout_seconds
 from ._scope import _enter_scope, _exits_scope, _Scope
 
-_C = TypeVar("_C", bound="_Claim")
-
 
 class _Claim:
     """What a lock or a leadership is to threads and to tasks of asyncio alike."""
 
     __slots__ = "_lock", "_pinned", "__dict__", "__weakref__"
 
-    def __init__(self, lock: _Lock, hold: Optional[_Hold] = None) -> None:
+    def __init__(self, lock: _Lock, hold: _Hold | None = None) -> None:
         self._lock = lock
         self._pinned = hold  # the acquisition for which a with statement has yielded this object, until it acquires again
 
@@ -42,14 +39,14 @@ class _Claim:
             state = f"{'lost' if hold.over() else 'held'}, token {hold.token}"
         return f"<conch.{type(self).__name__} {'lock' if self._lock.options.kind == 'locks' else 'election'} {self.name!r}: {state}>"
 
-    def _meant(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
+    def _meant(self, caller: _Caller | None = None) -> _Hold | None:
         """Return the acquisition that this object stands for, if any. After its end, that may be its holder's later acquire()."""
         pinned = self._pinned
         if pinned and pinned.given_back and (owner := pinned.owner()) and owner is (caller or _caller()):
             return self._lock.holds.acquired_by(owner) or pinned
         return pinned
 
-    def _hold(self) -> Optional[_Hold]:
+    def _hold(self) -> _Hold | None:
         return self._meant() or self._lock.holds.current()
 
     @property
@@ -71,7 +68,7 @@ class _Claim:
         return hold.session if hold else ""
 
     @property
-    def names(self) -> List[str]:
+    def names(self) -> list[str]:
         """The names of all locks that were acquired together."""
         hold = self._hold()
         return list(hold.names) if hold else []
@@ -83,7 +80,7 @@ class _Claim:
         return int(hold.grant.get("term", 0)) if hold else 0
 
     @property
-    def predecessor(self) -> Optional[Predecessor]:
+    def predecessor(self) -> Predecessor | None:
         """How the previous holder or leader ended; None if none is known."""
         hold = self._hold()
         p = hold.grant.get("predecessor", {}) if hold else {}
@@ -107,14 +104,14 @@ class _Claim:
         self._checked(_caller())
 
     @inspect.markcoroutinefunction
-    def __aenter__(self: _C) -> Coroutine[Any, Any, _C]:
+    def __aenter__(self) -> Coroutine[Any, Any, Self]:
         return self._enter(self._scope("__aexit__"), self._lock.options.wait, blocking=False)
 
     @_exits_scope
     @inspect.markcoroutinefunction
     def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType], *,
-        scope: Optional[_Scope] = None,
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, *,
+        scope: _Scope | None = None,
     ) -> Coroutine[Any, Any, None]:
         return self._exit(scope, error, blocking=False)
 
@@ -124,7 +121,7 @@ class _Claim:
         scope.guard.lock = _follow_lifetime(self._lock)
         return scope
 
-    async def _enter(self: _C, scope: _Scope, wait: Optional[float], blocking: bool) -> _C:
+    async def _enter(self, scope: _Scope, wait: float | None, blocking: bool) -> Self:
         try:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
             hold.cancellation = _CancellationCheck()
@@ -138,7 +135,7 @@ class _Claim:
             raise
 
     def _exit(
-        self, scope: Optional[_Scope], error: Optional[BaseException], blocking: bool, check: bool = True
+        self, scope: _Scope | None, error: BaseException | None, blocking: bool, check: bool = True
     ) -> Coroutine[Any, Any, None]:
         """End a with statement, and return the wait for the release. That raises Lost if the work was not protected until its end."""
         caller, holds = _caller(), self._lock.holds
@@ -173,11 +170,11 @@ class _Claim:
             raise Lost("NOT_HOLDER", f"{self.name}: it is not held yet")
         return hold
 
-    def _wait_of(self, blocking: bool, timeout: Optional[_Duration]) -> Optional[float]:
+    def _wait_of(self, blocking: bool, timeout: _Duration | None) -> float | None:
         seconds = _timeout_seconds(timeout)
         return 0 if not blocking else self._lock.options.wait if seconds is None or seconds < 0 else seconds
 
-    async def _acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool) -> bool:
+    async def _acquire(self, scope: _Scope, wait: float | None, caller: _Caller, blocking: bool) -> bool:
         try:
             hold = await self._lock.acquire(scope, wait, caller, blocking, scoped=False)
             self._pinned = hold.guard = None
@@ -188,7 +185,7 @@ class _Claim:
                 raise
             return False
 
-    async def _release(self, token: Optional[int], caller: _Caller, blocking: bool) -> None:
+    async def _release(self, token: int | None, caller: _Caller, blocking: bool) -> None:
         holds, shown = self._lock.holds, self._hold()
         if not shown:
             raise Lost("NOT_HOLDER", f"{self.name}: it is not held yet")
@@ -203,7 +200,7 @@ class _Claim:
             problem = f"lock {self.name!r}: release() was ignored, because another thread or task holds the lock"
             warnings.warn(f"{problem}; to release it for that holder, call release(token=TOKEN)", RuntimeWarning, 4 if blocking else 2)
 
-    async def _wait_lost(self, timeout: Optional[_Duration], caller: _Caller, blocking: bool) -> bool:
+    async def _wait_lost(self, timeout: _Duration | None, caller: _Caller, blocking: bool) -> bool:
         hold = self._meant(caller) or self._lock.holds.relied_on(caller)
         if not hold or not hold.token or hold.over():
             return True
@@ -220,7 +217,7 @@ class _Claim:
             raise _invalid(self.name, "only an exclusive lock can have a value")
         await self._checked(caller).set_value(value, blocking)
 
-    async def _candidates(self, blocking: bool) -> List[Candidate]:
+    async def _candidates(self, blocking: bool) -> list[Candidate]:
         self._require_election("candidates")
         try:
             shown = await self._lock.engines.current.call("showElection", {"name": self.name}, blocking)
@@ -231,7 +228,7 @@ class _Claim:
         candidates = shown.get("election", {}).get("candidates", [])
         return [Candidate(str(c["session"]), _lossy_value(c), c.get("priority", 0), c.get("labels", {})) for c in candidates]
 
-    async def _transfer(self, to: Union[Candidate, str], caller: _Caller, blocking: bool) -> None:
+    async def _transfer(self, to: Candidate | str, caller: _Caller, blocking: bool) -> None:
         self._require_election("transfer")
         hold, session = self._checked(caller), to.session if isinstance(to, Candidate) else to
         await hold.transfer(session, blocking)
@@ -259,12 +256,12 @@ class Claim(_Claim):
 
     @_exits_scope
     def __exit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType], *,
-        scope: Optional[_Scope] = None,
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, *,
+        scope: _Scope | None = None,
     ) -> None:
         _complete(self._exit(scope, error, blocking=True))
 
-    def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> bool:
+    def acquire(self, blocking: bool = True, timeout: _Duration | None = None) -> bool:
         """Acquire the lock, like threading.Lock.acquire. Return False if it was not granted in time.
 
         Without a timeout, the option wait of the lock applies. A timeout during an outage raises ConchError.
@@ -276,18 +273,19 @@ class Claim(_Claim):
             scope.give_back()
             raise
 
-    def release(self, *, token: Optional[int] = None) -> None:
+    def release(self, *, token: int | None = None) -> None:
         """Release the lock. Raise Lost if the lock was lost before. A second call does nothing.
 
         Call release after a loss too, once the work has stopped. The next holder otherwise waits for the TTL and the lock delay.
 
-        A thread that has called acquire() releases only its own acquisition. Another thread may release for the holder.
+        A thread that has called acquire() releases only its own acquisition. If another thread holds the lock by then, the call is
+        ignored, and gives a RuntimeWarning. Any other thread may release for the holder.
         If that holder is inside a with statement, it finds the lock lost, and the lock is freed when the statement ends.
         With a token, any thread releases the acquisition that has this fencing token, and no other.
         """
         _complete(self._release(token, _caller(), True))
 
-    def wait_lost(self, timeout: Optional[_Duration] = None) -> bool:
+    def wait_lost(self, timeout: _Duration | None = None) -> bool:
         """Wait until the lock is lost or released, and return True. Return False if it is still held after the timeout.
 
         check() then raises the reason.
@@ -305,11 +303,11 @@ class Claim(_Claim):
         """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its attribute predecessor."""
         _complete(self._set_value(value, _caller(), True))
 
-    def candidates(self) -> List[Candidate]:
+    def candidates(self) -> list[Candidate]:
         """Return the waiting candidates of the election, in the order in which they would be elected."""
         return _complete(self._candidates(True))
 
-    def transfer(self, to: Union[Candidate, str]) -> None:
+    def transfer(self, to: Candidate | str) -> None:
         """Transfer the leadership to a waiting candidate, given as a Candidate or a session ID. Stop the leader's work first.
 
         If that candidate is not waiting, this raises ConchError with the code NOT_FOUND, and the caller remains the leader.
@@ -323,17 +321,17 @@ class AsyncClaim(_Claim):
     # These methods note the calling task before they return a coroutine, because wait_for and shield run it in another task.
 
     @inspect.markcoroutinefunction
-    def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
+    def acquire(self, blocking: bool = True, timeout: _Duration | None = None) -> Coroutine[Any, Any, bool]:
         """Acquire the lock. Return False if it was not granted in time. Without a timeout, the option wait of the lock applies."""
         return self._acquire(_Scope(), self._wait_of(blocking, timeout), _caller(), False)
 
     @inspect.markcoroutinefunction
-    def release(self, *, token: Optional[int] = None) -> Coroutine[Any, Any, None]:
+    def release(self, *, token: int | None = None) -> Coroutine[Any, Any, None]:
         """Release the lock. Raise Lost if the lock was lost before. A second call does nothing. See Claim.release."""
         return self._release(token, _caller(), False)
 
     @inspect.markcoroutinefunction
-    def wait_lost(self, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
+    def wait_lost(self, timeout: _Duration | None = None) -> Coroutine[Any, Any, bool]:
         """Wait until the lock is lost or released, and return True. Return False if it is still held after the timeout."""
         return self._wait_lost(timeout, _caller(), False)
 
@@ -347,12 +345,12 @@ class AsyncClaim(_Claim):
         """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its attribute predecessor."""
         return self._set_value(value, _caller(), False)
 
-    async def candidates(self) -> List[Candidate]:
+    async def candidates(self) -> list[Candidate]:
         """Return the waiting candidates of the election, in the order in which they would be elected."""
         return await self._candidates(False)
 
     @inspect.markcoroutinefunction
-    def transfer(self, to: Union[Candidate, str]) -> Coroutine[Any, Any, None]:
+    def transfer(self, to: Candidate | str) -> Coroutine[Any, Any, None]:
         """Transfer the leadership to a waiting candidate, given as a Candidate or a session ID. Stop the leader's work first."""
         return self._transfer(to, _caller(), False)
 
@@ -363,9 +361,9 @@ class _Section:
     Its body must check for a loss itself, and call _delay_if_cancelled.
     """
 
-    def __init__(self, claim: _Claim, wait: Optional[float], blocking: bool) -> None:
+    def __init__(self, claim: _Claim, wait: float | None, blocking: bool) -> None:
         self._claim, self._wait, self._blocking = claim, wait, blocking
-        self.hold: Optional[_Hold] = None  # once the statement has begun
+        self.hold: _Hold | None = None  # once the statement has begun
 
     async def __aenter__(self) -> _Claim:
         held = await self._claim._enter(_enter_scope(self, "__aexit__"), self._wait, self._blocking)
@@ -374,6 +372,6 @@ class _Section:
 
     @_exits_scope
     def __aexit__(
-        self, kind: object, error: Optional[BaseException], trace: object, *, scope: Optional[_Scope] = None
+        self, kind: object, error: BaseException | None, trace: object, *, scope: _Scope | None = None
     ) -> Coroutine[Any, Any, None]:
         return self._claim._exit(scope, error, self._blocking, check=False)

@@ -1,14 +1,12 @@
 """Clocks, timestamps and random pauses."""
 
-from __future__ import annotations
-
 import random
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 _random = random.SystemRandom()  # forked or seeded programs must not draw the same pauses
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def _now() -> float:

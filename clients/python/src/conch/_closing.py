@@ -1,9 +1,7 @@
 """The task that ends a hold in the cluster: it releases or cancels the claim, and closes the session."""
 
-from __future__ import annotations
-
 import math
-from typing import Optional, Sequence
+from collections.abc import Sequence
 
 from ._clock import _now
 from ._codec import _Message
@@ -51,7 +49,7 @@ class _Closing(_Task):
         """Report whether the cluster may have the session. Most calls in an outage never had a connection."""
         return bool(self._session.id) or any([link.may_deliver() for link in self._session.opening_links])
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         session = self._session
         if self._is_delayed:
             return None

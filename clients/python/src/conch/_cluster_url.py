@@ -1,11 +1,8 @@
 """The cluster URL, conch://[KEY][:TOKEN]@HOST[:PORT],HOST[:PORT]/CELL, which has all settings of a client. No error quotes it."""
 
-from __future__ import annotations
-
 import base64
 import re
 from dataclasses import dataclass, field
-from typing import List, Optional
 
 from ._errors import ConchError
 
@@ -36,7 +33,7 @@ class _ClusterURL:
 
     key: str  # the public key of the cluster's CA
     token: str = field(repr=False)
-    endpoints: List[str]
+    endpoints: list[str]
     cell: str
 
 
@@ -76,7 +73,7 @@ def _parse_url(text: str, variable: str = "") -> _ClusterURL:
     return _ClusterURL(key, token, list(dict.fromkeys(endpoints)), cell)
 
 
-def _match(pattern: str, text: str) -> Optional[re.Match[str]]:
+def _match(pattern: str, text: str) -> re.Match[str] | None:
     return re.fullmatch(pattern, text, re.ASCII | re.DOTALL)
 
 

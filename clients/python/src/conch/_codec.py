@@ -1,14 +1,13 @@
 """Protobuf, from the tables in _schema. A message is a dict with the field names of the JSON form, and an enum value is its name."""
 
-from __future__ import annotations
-
 import functools
-from typing import Any, Callable, Dict, Mapping, Optional, Tuple, Union
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from ._schema import _ENUMS, _MESSAGES
 
-_Message = Dict[str, Any]
-_Bytes = Union[bytes, bytearray]
+type _Message = dict[str, Any]
+type _Bytes = bytes | bytearray
 _MAP_ENTRY = "map"  # the type of a map from strings to strings, and the name of the message for one of its entries
 _SHORT_VARINTS = [bytes((n,)) for n in range(128)]
 _VARINT_VALUES = [[n << shift for n in range(128)] * 2 for shift in range(0, 64, 7)]  # what a byte adds at each position
@@ -25,7 +24,7 @@ def _varint(n: int) -> bytes:
     return bytes(out)
 
 
-def _read_varint(data: _Bytes, i: int) -> Tuple[int, int]:
+def _read_varint(data: _Bytes, i: int) -> tuple[int, int]:
     """Return the number that starts at index i, and the index after it. Raise IndexError if the data ends before."""
     n = 0
     for values in _VARINT_VALUES:
@@ -45,14 +44,14 @@ def _integer(low: int, high: int, value: Any) -> int:
     return n
 
 
-_TO_WIRE: Dict[str, Callable[[Any], int]] = {
+_TO_WIRE: dict[str, Callable[[Any], int]] = {
     "uint64": functools.partial(_integer, 0, 1 << 64),
     "int64": lambda value: _integer(-(1 << 63), 1 << 63, value) % (1 << 64),
     "sint32": lambda value: (n := _integer(-(1 << 31), 1 << 31, value)) << 1 ^ n >> 31,
     "bool": bool,
     **{enum: {name: n for n, name in names.items()}.__getitem__ for enum, names in _ENUMS.items()},
 }
-_FROM_WIRE: Dict[str, Callable[[int], Any]] = {
+_FROM_WIRE: dict[str, Callable[[int], Any]] = {
     "int64": lambda n: n - (n >> 63 << 64),
     "sint32": lambda n: n >> 1 ^ -(n & 1),
     "bool": bool,
@@ -66,7 +65,7 @@ class _Field:
     def __init__(self, row: str) -> None:
         number, self.name, declared = row.split()
         self.type, self.repeated = declared.rstrip("*"), declared.endswith("*")
-        self.to_wire: Optional[Callable[[Any], int]] = _TO_WIRE.get(self.type)  # None: the field is not a number
+        self.to_wire: Callable[[Any], int] | None = _TO_WIRE.get(self.type)  # None: the field is not a number
         self.from_wire = _FROM_WIRE.get(self.type)
         self.tag = int(number) << 3 | (0 if self.to_wire and not self.repeated else 2)  # repeated numbers are packed
         self.key = _varint(self.tag)
@@ -103,7 +102,7 @@ def _encode(name: str, message: Mapping[str, Any]) -> bytes:
 
 
 @functools.lru_cache(maxsize=64)  # most requests have the same labels
-def _encode_map(key: bytes, items: Tuple[Tuple[str, str], ...]) -> bytes:
+def _encode_map(key: bytes, items: tuple[tuple[str, str], ...]) -> bytes:
     entries = [_encode(_MAP_ENTRY, {"key": k, "value": v}) for k, v in items]
     return b"".join([key + _varint(len(entry)) + entry for entry in entries])
 

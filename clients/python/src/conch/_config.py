@@ -1,23 +1,21 @@
 """Reads the settings of a client from its arguments and the environment."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl
-from typing import Iterable, List, Optional, Tuple, Union
+from collections.abc import Iterable
 
 from ._cluster_url import _ClusterURL, _is_url, _parse_url
 from ._credentials import _Credentials
 from ._errors import ConchError
 
-_Endpoints = Union[str, Iterable[str], None]
+_Endpoints = str | Iterable[str] | None
 
 
 class _Settings:
     """Where a client connects, and as whom. An argument overrides the URL, and the URL overrides the other variables."""
 
-    def __init__(self, given: _Endpoints, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, cell: Optional[str]) -> None:
+    def __init__(self, given: _Endpoints, token: str | None, tls: ssl.SSLContext | None, insecure: bool, cell: str | None) -> None:
         url, listed = _choose_url(_join_endpoints(given))
         self.endpoints = url.endpoints if url and not listed else _read_endpoints(listed or "127.0.0.1:7654")
         self.variable = "CONCH_URL" if url else "CONCH_ENDPOINTS"  # in which an error suggests checking the addresses
@@ -38,7 +36,7 @@ def _join_endpoints(given: _Endpoints) -> str:
     return ",".join(listed)
 
 
-def _choose_url(argument: str) -> Tuple[Optional[_ClusterURL], str]:
+def _choose_url(argument: str) -> tuple[_ClusterURL | None, str]:
     """Return the URL that applies, if any, and the plain endpoints that replace its addresses, if any."""
     if _is_url(argument):
         return _parse_url(argument), ""
@@ -56,7 +54,7 @@ def _choose_url(argument: str) -> Tuple[Optional[_ClusterURL], str]:
     return url, ""
 
 
-def _read_endpoints(text: str) -> List[str]:
+def _read_endpoints(text: str) -> list[str]:
     """Read a list of host:port in all forms that the conch command accepts."""
     parts = [p.strip() for p in re.split("[,;]", text.strip().strip("\"'"))]
     if len(parts) > 1 and not parts[-1]:

@@ -1,7 +1,5 @@
 """Warns a holder or waiter that its credential is about to expire."""
 
-from __future__ import annotations
-
 import logging
 import math
 

@@ -1,12 +1,9 @@
 """The access token and the TLS settings of a client."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re
 import ssl
-from typing import Dict, Optional, Tuple
 
 from ._cluster_url import _CLUSTER_NAME, _ClusterURL, _trust_anchor
 
@@ -19,7 +16,7 @@ _WRONG_KEY = (
     "or the cluster secret was rotated; get a new URL with conch access"
 )
 
-_tls_contexts: Dict[Tuple[object, ...], ssl.SSLContext] = {}  # by the cluster key, the contents of their files, and their use
+_tls_contexts: dict[tuple[object, ...], ssl.SSLContext] = {}  # by the cluster key, the contents of their files, and their use
 
 
 class _Credentials:
@@ -28,13 +25,13 @@ class _Credentials:
     Files are read for each connection, since they are renewed. While a file is empty, missing or invalid, its last usable contents apply.
     """
 
-    def __init__(self, token: Optional[str], tls: Optional[ssl.SSLContext], insecure: bool, url: Optional[_ClusterURL]) -> None:
+    def __init__(self, token: str | None, tls: ssl.SSLContext | None, insecure: bool, url: _ClusterURL | None) -> None:
         self._token, self._tls, self._has_url = token or (url.token if url else ""), tls, url is not None
         self.cluster_key = url.key if url and not tls else ""
         self._insecure = insecure or os.environ.get("CONCH_INSECURE", "").strip().lower() in ("true", "t", "yes", "y", "on", "1")
         self._directory = _working_directory()  # of relative paths, even if the program leaves it
         self._last_token = ""
-        self._last_tls: Dict[bool, ssl.SSLContext] = {}  # by whether it is for a standby
+        self._last_tls: dict[bool, ssl.SSLContext] = {}  # by whether it is for a standby
         if self._token and not re.fullmatch("[!-~]+", self._token):
             raise ValueError("the access token has characters that no token has: its file must be text in UTF-8")
         self.tls()  # a file that is missing or invalid at the start is an error
@@ -62,7 +59,7 @@ class _Credentials:
             return host
         return _CLUSTER_NAME if re.fullmatch(r"[\d.]+|.*:.*", host) else host.rstrip(".")  # TLS allows no IP address, and no final dot
 
-    def tls(self, standby: bool = False) -> Optional[ssl.SSLContext]:
+    def tls(self, standby: bool = False) -> ssl.SSLContext | None:
         """Return the TLS context for a new connection. A caller's context cannot be copied, so it does not announce a standby."""
         if self._tls or not self.uses_tls():
             return self._tls
@@ -73,7 +70,7 @@ class _Credentials:
                 raise
         return self._last_tls.get(standby) or self._last_tls[not standby]
 
-    def _read(self, variable: str) -> Optional[bytes]:
+    def _read(self, variable: str) -> bytes | None:
         """Return the contents of the file that a variable names, if it is set."""
         name = os.environ.get(variable)
         if not name:
@@ -121,7 +118,7 @@ class _Credentials:
             _tls_contexts[contents] = context
         return context
 
-    def _new_tls_context(self, authorities: Optional[bytes]) -> ssl.SSLContext:
+    def _new_tls_context(self, authorities: bytes | None) -> ssl.SSLContext:
         text = None if authorities is None else authorities.decode("ascii", "ignore")  # a byte-order mark would hide the first certificate
         if text == "":  # ssl would take that for the system's CAs
             raise ValueError(f"{os.environ.get('CONCH_CACERT')} is empty: CONCH_CACERT must name a file with CA certificates")
@@ -134,7 +131,7 @@ class _Credentials:
         return context
 
 
-def _load_certificate(context: ssl.SSLContext, certificate: str, key: Optional[str]) -> None:
+def _load_certificate(context: ssl.SSLContext, certificate: str, key: str | None) -> None:
     try:
         context.load_cert_chain(certificate, key)
     except ssl.SSLError as e:

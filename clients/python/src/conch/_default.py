@@ -1,14 +1,12 @@
 """The functions that use the cluster of the environment."""
 
-from __future__ import annotations
-
 import os
 import sys
-from typing import Callable, Dict, Iterable, Mapping, Optional, Tuple, Unpack
+from collections.abc import Callable, Iterable, Mapping
+from typing import Unpack
 
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
-from ._events import _T
 from ._health import _HealthCheck
 from ._job_result import JobRun, _JobOutcome
 from ._options import _Duration, _OnLost, _suggests_wait
@@ -16,7 +14,7 @@ from ._zone_name import _Zone
 
 _VARIABLES = "CONCH_URL", "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CREDENTIAL_FILE", "CONCH_CACERT", "CONCH_CERT"
 _PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
-_default: Dict[Tuple[object, ...], Client] = {}  # has the client of the functions below, by its class and environment
+_default: dict[tuple[object, ...], Client] = {}  # has the client of the functions below, by its class and environment
 
 
 def _default_client() -> Client:
@@ -36,25 +34,27 @@ def _default_client() -> Client:
 def lock(
     name: str,
     *,
-    wait: Optional[_Duration] = None,
+    wait: _Duration | None = None,
     ttl: _Duration = 10.0,
     shared: bool = False,
     or_: Iterable[str] = (),
     under: Iterable[_Claim] = (),
     and_: Iterable[str] = (),
-    permits: Optional[int] = None,
-    capacity: Optional[int] = None,
-    labels: Optional[Mapping[str, str]] = None,
-    lock_delay: Optional[_Duration] = None,
+    permits: int | None = None,
+    capacity: int | None = None,
+    labels: Mapping[str, str] | None = None,
+    lock_delay: _Duration | None = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: Optional[bool] = None,
+    cancel_on_loss: bool | None = None,
 ) -> Claim:
     """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
     wait:       how long to wait before raising NotGranted; None waits forever. An outage of the cluster ends no queued wait,
                 but a wait that times out during an outage raises ConchError with a code such as UNAVAILABLE.
+                If a blocked caller has not taken a grant within 15 s, the grant goes back, and the call queues again.
+                A job, or a call whose wait is over, fails with the code CLAIM_EXPIRED after ten such missed grants.
     ttl:        how long the lock stays valid without a renewal. The cluster then keeps it for the lock delay.
     shared:     acquire a shared (read) lock.
     or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
@@ -66,7 +66,8 @@ def lock(
     labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
     lock_delay: how much longer than the TTL a lost lock stays unavailable, unless its holder releases it; 5.5 s by default.
     at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
-    at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+    at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED. The limit for an untaken grant is a tenth
+                of this time, if that is under 15 s.
     on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
                 of the client, or in the event loop if a task holds the lock.
     cancel_on_loss: whether a loss cancels the asyncio task that holds the lock. async with then raises Lost. The default is
@@ -85,18 +86,18 @@ def elect(
     name: str,
     value: str = "",
     *,
-    wait: Optional[_Duration] = None,
+    wait: _Duration | None = None,
     ttl: _Duration = 10.0,
     priority: int = 0,
     preempt: bool = False,
     tenure: _Duration = 0,
     aging: _Duration = 0,
-    labels: Optional[Mapping[str, str]] = None,
-    lock_delay: Optional[_Duration] = None,
+    labels: Mapping[str, str] | None = None,
+    lock_delay: _Duration | None = None,
     at_least: _Duration = 0,
     at_most: _Duration = 0,
     on_lost: _OnLost = None,
-    cancel_on_loss: Optional[bool] = None,
+    cancel_on_loss: bool | None = None,
 ) -> Claim:
     """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
 
@@ -118,17 +119,17 @@ def elect(
     )
 
 
-def lead(
+def lead[T](
     name: str,
-    fn: Callable[[Claim], _T],
+    fn: Callable[[Claim], T],
     *,
     retry: bool = True,
-    health_check: Optional[_HealthCheck] = None,
+    health_check: _HealthCheck | None = None,
     health_interval: _Duration = 2.0,
     health_timeout: _Duration = 5.0,
     health_failures: int = 3,
     **options: Unpack[_LeadOptions],
-) -> _T:
+) -> T:
     """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
     When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
@@ -154,22 +155,22 @@ def lead(
     )
 
 
-def once(
+def once[T](
     name: str,
-    job: Callable[[Claim, JobRun], _T],
+    job: Callable[[Claim, JobRun], T],
     *,
-    cron: Optional[str] = None,
-    every: Optional[_Duration] = None,
+    cron: str | None = None,
+    every: _Duration | None = None,
     at: str = "00:00",
     zone: _Zone = None,
-    grace: Optional[_Duration] = None,
+    grace: _Duration | None = None,
     retry: bool = False,
-    attempts: Optional[int] = None,
+    attempts: int | None = None,
     ttl: _Duration = 10.0,
-    labels: Optional[Mapping[str, str]] = None,
-    lock_delay: Optional[_Duration] = None,
+    labels: Mapping[str, str] | None = None,
+    lock_delay: _Duration | None = None,
     at_most: _Duration = 0,
-) -> _JobOutcome[_T]:
+) -> _JobOutcome[T]:
     """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.
 
     The job shares its lock and history with conch once. An exception from the job is recorded as a failure, and raised.
@@ -209,7 +210,7 @@ def resize(name: str, capacity: int, *, reason: str = "") -> None:
     _default_client().resize(name, capacity, reason=reason)
 
 
-def get(key: str) -> Optional[str]:
+def get(key: str) -> str | None:
     """Return the value of a key in the key-value store, or None if the key does not exist.
 
     The environment variable CONCH_URL or CONCH_ENDPOINTS names the cluster.

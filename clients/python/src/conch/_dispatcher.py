@@ -4,12 +4,11 @@ A task has at most one request in flight, and computes that request from its sta
 each task again, so nothing is queued for a retry.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import OrderedDict
-from typing import Callable, Dict, NamedTuple, Optional, Tuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 from ._addresses import _Addresses
 from ._clock import _now, _random
@@ -23,7 +22,7 @@ from ._renewals import _Renewals
 from ._retry_log import _RetryLog
 from ._router import _Router
 
-_Request = Tuple[str, _Message]  # an operation, such as "acquire", and its fields
+type _Request = tuple[str, _Message]  # an operation, such as "acquire", and its fields
 
 # Times are seconds.
 _SILENCE_TIMEOUT = 5.0  # after which a call fails if no node responds at all
@@ -45,9 +44,9 @@ class _Task:
         self.dispatcher = dispatcher
         self.began, self.timeout = _now(), min(max(timeout, _SILENCE_TIMEOUT), _CALL_TIMEOUT)
         self.is_busy = False  # it has a request in flight, or pauses before a retry
-        self.last_error: Optional[ConchError] = None  # the transient error of its last request
+        self.last_error: ConchError | None = None  # the transient error of its last request
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         """Return the request to send now, if any."""
         raise NotImplementedError
 
@@ -97,18 +96,18 @@ class _Dispatcher:
     def __init__(self, settings: _Settings, post: Callable[..., None]) -> None:
         self.renewals = _Renewals()
         self.router = _Router(settings, _Addresses(settings.endpoints, post), self, self.renewals)
-        self.tasks: Dict[_Task, None] = {}
-        self.streams: Dict[int, _Task] = {}  # by the ID of a request that gets further responses
+        self.tasks: dict[_Task, None] = {}
+        self.streams: dict[int, _Task] = {}  # by the ID of a request that gets further responses
         self.served = -math.inf  # when a node last decided a request
         self.inspect_at = -math.inf  # when the engine next checks the timeouts of all tasks and holds
         self.separate_until = -math.inf  # until when sessions open without their claims
-        self.background_closes: Dict[_Task, _Event] = {}  # of empty sessions, which only Client.close and the exit wait for
-        self.withdrawals: Dict[_Task, None] = {}  # and releases, which go on although their callers have stopped waiting
+        self.background_closes: dict[_Task, _Event] = {}  # of empty sessions, which only Client.close and the exit wait for
+        self.withdrawals: dict[_Task, None] = {}  # and releases, which go on although their callers have stopped waiting
         self._ids = itertools.count(_FIRST_TASK_ID)
         self._in_flight: OrderedDict[int, _Flight] = OrderedDict()  # by ID
         self._bytes_in_flight = 0
         self._ready: OrderedDict[_Task, None] = OrderedDict()  # the tasks that may have a request
-        self._paused: Dict[_Task, float] = {}  # with the time of the retry
+        self._paused: dict[_Task, float] = {}  # with the time of the retry
         self._next_retry = math.inf
         self._credential_log = _RetryLog()
 

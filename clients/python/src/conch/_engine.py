@@ -9,8 +9,6 @@ and takes no mutex. It starts with the first call, and ends when the client has 
 4. Wait for the sockets, and hand the responses to the tasks.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import functools
@@ -20,7 +18,8 @@ import socket
 import sys
 import weakref
 from collections import deque
-from typing import Any, Callable, Dict, List, Optional, Protocol, Set, Tuple, Type
+from collections.abc import Callable
+from typing import Any, Protocol
 
 from ._call import _Call
 from ._clock import _now
@@ -67,7 +66,7 @@ class _Wakeup:
     """A pair of sockets that ends the engine's wait. They close with the last reference, so no caller writes to a reused descriptor."""
 
     def __init__(self) -> None:
-        pair: Tuple[Any, Any] = getattr(_socket, "socketpair", socket.socketpair)()  # Windows has only the second
+        pair: tuple[Any, Any] = getattr(_socket, "socketpair", socket.socketpair)()  # Windows has only the second
         self.reader, self.writer = pair
         self.writer.setblocking(False)
         self.close = _when_collected(self, _close_sockets, *pair)
@@ -92,17 +91,17 @@ class _Engine:
         self.settings, self.process = settings, os.getpid()
         self.closed = closed  # the client is closed
         self.dispatcher = _Dispatcher(settings, self.post)
-        self.holds: Dict[_Inspected, None] = {}  # callers add to it
-        self.delayed: Dict[_Delayed, None] = {}  # the closed holds whose handover waits for the lock delay, until it is done
-        self._inbox: deque[Tuple[Callable[..., object], Tuple[Any, ...]]] = deque()
+        self.holds: dict[_Inspected, None] = {}  # callers add to it
+        self.delayed: dict[_Delayed, None] = {}  # the closed holds whose handover waits for the lock delay, until it is done
+        self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._running = _unpatched("_thread", "allocate_lock")()  # held by the engine's thread
         self._select = _unpatched("select", "select" if sys.platform == "win32" else "poll")  # epoll would be shared with a forked child
-        self._wakeup: Optional[_Wakeup] = None
+        self._wakeup: _Wakeup | None = None
         self._is_asleep = False
         self._is_orphaned = False  # the program has no reference to the client any more
         self._active_at = -math.inf  # when the client last had work
         self._due = math.inf  # by when the thread should begin its next step
-        self._stalls: deque[Tuple[float, float]] = deque(maxlen=_MAX_STALLS)  # the end and the length of each
+        self._stalls: deque[tuple[float, float]] = deque(maxlen=_MAX_STALLS)  # the end and the length of each
         self._expiry = _CredentialExpiry()
         _engines_of_process.add(self)
 
@@ -113,7 +112,7 @@ class _Engine:
             raise _client_closed()
 
     async def call(
-        self, operation: str, fields: _Message, blocking: bool, kind: Type[_Call] = _Call, timeout: float = math.inf
+        self, operation: str, fields: _Message, blocking: bool, kind: type[_Call] = _Call, timeout: float = math.inf
     ) -> _Message:
         """Return the response to a request without a session."""
         self.check_open()
@@ -130,7 +129,7 @@ class _Engine:
         if not self._ensure_thread():
             raise RuntimeError("conch cannot start a thread: the process is at its limit, or is exiting")
 
-    def post(self, function: Callable[..., object], *arguments: object, until: Optional[_Event] = None) -> None:
+    def post(self, function: Callable[..., object], *arguments: object, until: _Event | None = None) -> None:
         """Have the engine call a function. If the process cannot run the engine's thread, the caller stands in until the event is set."""
         if self.process != os.getpid():
             return
@@ -213,7 +212,7 @@ class _Engine:
     def _is_retired(self) -> bool:
         return self._is_orphaned or self.closed.is_set
 
-    def _step(self, until: Optional[_Event]) -> None:
+    def _step(self, until: _Event | None) -> None:
         dispatcher, router = self.dispatcher, self.dispatcher.router
         if not self._wakeup:
             with contextlib.suppress(OSError):  # calls must succeed or time out without a free file descriptor, too
@@ -275,7 +274,7 @@ class _Engine:
             if link.descriptor in ready and not link.is_closed:
                 self.dispatcher.router.read(link)
 
-    def _wait_for_sockets(self, wakeups: List[int], links: List[_Link], timeout: float) -> List[int]:
+    def _wait_for_sockets(self, wakeups: list[int], links: list[_Link], timeout: float) -> list[int]:
         if sys.platform == "win32":
             writers = [link.descriptor for link in links if link.wants_to_write()]
             return sum(self._select([*wakeups, *[link.descriptor for link in links]], writers, writers, timeout), [])
@@ -332,7 +331,7 @@ class _Engines:
 
     def __init__(self, settings: _Settings) -> None:
         self.settings, self.closed = settings, _Event()
-        self._engines: Dict[int, _Engine] = {}  # by process ID
+        self._engines: dict[int, _Engine] = {}  # by process ID
         _when_collected(self, _orphan_engines, self._engines)
 
     @property
@@ -341,7 +340,7 @@ class _Engines:
         return self._engines.get(process) or self._engines.setdefault(process, _Engine(self.settings, self.closed))
 
 
-def _orphan_engines(engines: Dict[int, _Engine]) -> None:
+def _orphan_engines(engines: dict[int, _Engine]) -> None:
     for engine in list(engines.values()):
         engine.orphan()
 
@@ -353,7 +352,7 @@ def _leave_engines_to_parent() -> None:
     _engines_of_process.clear()
 
 
-def _own_engines() -> List[_Engine]:
+def _own_engines() -> list[_Engine]:
     return [engine for engine in list(_engines_of_process) if engine.process == os.getpid()]
 
 
@@ -366,6 +365,6 @@ def _process_has_token(token: int) -> bool:
 
 
 _engines_of_process: weakref.WeakSet[_Engine] = weakref.WeakSet()
-_inherited_tokens: Set[int] = set()  # that the ancestors of this process held when they forked
+_inherited_tokens: set[int] = set()  # that the ancestors of this process held when they forked
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_leave_engines_to_parent)

@@ -1,9 +1,8 @@
 """The exceptions of the client, and its logger."""
 
-from __future__ import annotations
-
 import logging
-from typing import Any, Mapping, Optional, Tuple
+from collections.abc import Mapping
+from typing import Any
 
 _log = logging.getLogger("conch")
 _UNHEALTHY = "UNHEALTHY"  # the error code of a failed health check, which the cluster never sends
@@ -13,13 +12,13 @@ _LATE_START = "too little of its maximum hold time (at_most) was left for the wo
 class ConchError(Exception):
     """The cluster rejected a request, or no node responded. The attribute code is the API error code, such as UNAVAILABLE."""
 
-    def __init__(self, code: str, message: str, details: Optional[Mapping[str, Any]] = None) -> None:
+    def __init__(self, code: str, message: str, details: Mapping[str, Any] | None = None) -> None:
         super().__init__(f"{message} ({code})")
         self.code = code
         self.message = message
         self.details = dict(details or {})  # such as holder, since, holder_labels and stopping
 
-    def __reduce__(self) -> Tuple[Any, ...]:
+    def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self.code, self.message, self.details)  # a pool of processes hands it to the parent
 
 

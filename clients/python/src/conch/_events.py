@@ -7,18 +7,16 @@ on a caller's thread therefore holds no mutex and does no I/O. It changes shared
 containers, and its steps can be repeated. threading.Event and concurrent.futures do not meet these rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math
 import os
-from typing import Any, Callable, Coroutine, Dict, Optional, Sequence, TypeVar
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
 from ._clock import _now
 from ._green import _green, _Sleeper, _unpatched
 
-_T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
 
 # The garbage collector runs finalizers on any thread, also on an engine's. If one waited there, all renewals would stop for good.
@@ -33,12 +31,12 @@ def _is_engine_thread() -> bool:
     return hasattr(_this_thread, "is_engine")
 
 
-def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
+def _complete[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that was created with blocking=True, and return its result."""
     try:
         coroutine.send(None)
     except StopIteration as stop:
-        result: _T = stop.value
+        result: T = stop.value
         return result
     raise RuntimeError("a blocking call was suspended")
 
@@ -57,14 +55,14 @@ class _Event:
 
     def __init__(self) -> None:
         self.is_set = False
-        self.wakers: Dict[Callable[[], None], None] = {}  # one for each waiter; it may be called repeatedly
+        self.wakers: dict[Callable[[], None], None] = {}  # one for each waiter; it may be called repeatedly
 
     def set(self) -> None:
         self.is_set = True
         for wake in list(self.wakers):
             wake()
 
-    def wait(self, timeout: Optional[float] = None) -> bool:
+    def wait(self, timeout: float | None = None) -> bool:
         return _block((self,), timeout)
 
 
@@ -95,7 +93,7 @@ def _new_sleeper() -> _Sleeper:
     return (green and green.new_sleeper()) or _ThreadSleeper()
 
 
-def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
+def _block(events: Sequence[_Event], timeout: float | None) -> bool:
     if _is_engine_thread():
         raise RuntimeError("conch cannot wait for the cluster in a finalizer: only release and close work there")
     end = math.inf if timeout is None else _now() + timeout
@@ -115,7 +113,7 @@ def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
             event.wakers.pop(wake, None)
 
 
-async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking: bool) -> bool:
+async def _wait_for(events: Sequence[_Event], timeout: float | None, blocking: bool) -> bool:
     """Wait until one of the events is set. False: the timeout has passed. In a forked child, the wait also ends.
 
     A task needs no thread for this.
@@ -140,7 +138,7 @@ async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking
             timer.cancel()
 
 
-async def _wait_for_cleanup(done: _Event, timeout: Optional[float], blocking: bool) -> None:
+async def _wait_for_cleanup(done: _Event, timeout: float | None, blocking: bool) -> None:
     """Wait for a step of release or close. Such a step goes on by itself, so a finalizer on an engine's thread does not wait."""
     if not _is_engine_thread():
         await _wait_for((done,), timeout, blocking)
@@ -150,7 +148,7 @@ class _Gate:
     """Admits one ticket at a time, in order."""
 
     def __init__(self) -> None:
-        self.tickets: Dict[_Ticket, None] = {}  # one for each caller
+        self.tickets: dict[_Ticket, None] = {}  # one for each caller
 
 
 class _Ticket(_Event):

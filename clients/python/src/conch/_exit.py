@@ -1,10 +1,7 @@
 """What the client does at the exit of the interpreter, after the threads that are no daemons have ended."""
 
-from __future__ import annotations
-
 import os
 import threading
-from typing import List
 
 from ._clock import _now
 from ._engine import _Engine, _own_engines
@@ -32,7 +29,7 @@ def _finish_at_exit() -> None:
     _flush_supervisor()
 
 
-def _finish_delayed_handovers(engines: List[_Engine]) -> None:
+def _finish_delayed_handovers(engines: list[_Engine]) -> None:
     """Hand the locks of cancelled work over when no such work can be left, or else when their lock delay is over.
 
     The exit waits no longer than the default lock delay. A lock with a longer delay then expires.

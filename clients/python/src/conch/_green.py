@@ -3,8 +3,6 @@
 The engine stays a native thread with unpatched sockets. A caller waits for it in the library's event loop, so that other greenlets go on.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import functools
@@ -12,11 +10,12 @@ import importlib
 import os
 import sys
 from collections import deque
-from typing import Any, Callable, Optional, Protocol
+from collections.abc import Callable
+from typing import Any, Protocol
 
 _EVENTLET_WAIT = 0.25  # seconds after which a socket is registered again, since a forked child shares and changes eventlet's epoll set
 
-_Callback = Callable[[], object]
+type _Callback = Callable[[], object]
 
 
 class _Sleeper(Protocol):
@@ -46,7 +45,7 @@ class _Green:
         """Return a function by which any thread has a callback called in the event loop of this thread."""
         raise NotImplementedError
 
-    def new_sleeper(self) -> Optional[_Sleeper]:
+    def new_sleeper(self) -> _Sleeper | None:
         """Return a sleeper that a native thread can wake. None: the caller is the event loop itself, as in a signal handler."""
         raise NotImplementedError
 
@@ -78,7 +77,7 @@ class _Gevent(_Green):
         schedule: Callable[[_Callback], None] = self._library.get_hub().loop.run_callback_threadsafe
         return schedule
 
-    def new_sleeper(self) -> Optional[_Sleeper]:
+    def new_sleeper(self) -> _Sleeper | None:
         if self.current() is self._library.get_hub():
             return None
         woken = importlib.import_module("gevent.event").Event()
@@ -94,14 +93,14 @@ class _Eventlet(_Green):
 
     def scheduler(self) -> Callable[[_Callback], None]:
         hub = sys.modules["eventlet.hubs"].get_hub()
-        bridge: Optional[_EventletBridge] = getattr(hub, "_conch_bridge", None)
+        bridge: _EventletBridge | None = getattr(hub, "_conch_bridge", None)
         if not bridge or bridge.process != os.getpid():
             bridge = _EventletBridge()
             self._library.spawn_n(bridge.run)
             hub._conch_bridge = bridge
         return bridge.schedule
 
-    def new_sleeper(self) -> Optional[_Sleeper]:
+    def new_sleeper(self) -> _Sleeper | None:
         if self.current() is sys.modules["eventlet.hubs"].get_hub().greenlet:
             return None
         woken = importlib.import_module("eventlet.semaphore").Semaphore(0)
@@ -135,7 +134,7 @@ class _EventletBridge:
                 trampoline(self._reader.fileno(), read=True, timeout=_EVENTLET_WAIT, timeout_exc=TimeoutError)
 
 
-def _green() -> Optional[_Green]:
+def _green() -> _Green | None:
     """Return the library that has patched threads or sockets, if any. A program may patch after it has imported the client."""
     if "greenlet" not in sys.modules:
         return None

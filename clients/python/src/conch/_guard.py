@@ -1,9 +1,7 @@
 """Decides whether a hold must be given back although its caller has not asked for that."""
 
-from __future__ import annotations
-
 import weakref
-from typing import Any, Optional
+from typing import Any
 
 
 def _follow_lifetime(target: object) -> weakref.ref[Any]:
@@ -32,7 +30,7 @@ class _Guard:
         self._user = _follow_lifetime(user)
         self._exit_method = exit_method  # counts its calls; None without a statement
         self._earlier_exits = 0  # calls that were not meant for this hold
-        self.lock: Optional[weakref.ref[Any]] = None  # lives as long as any object of the lock; None: the hold never outlives its user
+        self.lock: weakref.ref[Any] | None = None  # lives as long as any object of the lock; None: the hold never outlives its user
         self.warned = False  # that the hold has outlived its statement
 
     def is_over(self) -> bool:

@@ -1,12 +1,11 @@
 """The health check of lead. The engine times it, so a check also fails if the event loop that should run it hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
 import math
-from typing import Any, Awaitable, Callable, NamedTuple, Optional
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
 
 from ._clock import _now
 from ._errors import _UNHEALTHY, ConchError, _invalid
@@ -22,7 +21,7 @@ _HealthCheck = Callable[[], object]
 
 
 class _HealthOptions(NamedTuple):
-    check: Optional[_HealthCheck]
+    check: _HealthCheck | None
     interval: _Duration  # from the end of one check to the start of the next
     timeout: _Duration
     max_failures: int  # in a row, after which a leader steps down
@@ -33,11 +32,11 @@ class _CheckCall:
 
     def __init__(self, check: _HealthCheck, timeout: float, on_done: Callable[[], None]) -> None:
         self._check, self._timeout, self._on_done = check, timeout, on_done
-        self._task: Optional[asyncio.Task[None]] = None
+        self._task: asyncio.Task[None] | None = None
         self.is_abandoned = False  # its result no longer counts
         self.is_done = False
-        self.failure: Optional[str] = "it was cancelled"  # None: the check has passed
-        self.error: Optional[BaseException] = None  # that the check has raised
+        self.failure: str | None = "it was cancelled"  # None: the check has passed
+        self.error: BaseException | None = None  # that the check has raised
 
     def run_in_thread(self) -> None:
         try:
@@ -98,12 +97,12 @@ class _HealthMonitor:
         self._name, self._check, self._max_failures = name, check, options.max_failures
         self._context = _listener_context()
 
-        self._hold: Optional[_Hold] = None
+        self._hold: _Hold | None = None
         self._passed = _Event()  # a check has passed for that hold
-        self._call: Optional[_CheckCall] = None  # until its end has been noticed
+        self._call: _CheckCall | None = None  # until its end has been noticed
         self._next_round = -math.inf
-        self._round_deadline: Optional[float] = None  # None: between two rounds
-        self._failure: Optional[str] = None  # of the last round
+        self._round_deadline: float | None = None  # None: between two rounds
+        self._failure: str | None = None  # of the last round
         self._leader_failures = 0  # in a row, in this term
         self._warned_at = -math.inf
 
@@ -169,7 +168,7 @@ class _HealthMonitor:
             if hold.loop:
                 _call_in_loop(hold.loop, self._call.cancel_task)
 
-    def _end_round(self, hold: _Hold, now: float, failure: Optional[str], error: Optional[BaseException]) -> None:
+    def _end_round(self, hold: _Hold, now: float, failure: str | None, error: BaseException | None) -> None:
         self._round_deadline, self._next_round, self._failure = None, now + self._interval, failure
         if failure is None:
             self._leader_failures = 0

@@ -1,14 +1,13 @@
 """One acquisition of a lock or a leadership: its state, its writes and its release."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
 import os
 import threading
 import weakref
-from typing import Callable, List, Optional, Protocol
+from collections.abc import Callable
+from typing import Protocol
 
 from ._callers import _Caller, _is_stranded
 from ._cancellation import _CancellationCheck
@@ -61,23 +60,23 @@ class _Hold(_HoldState):
         # Who uses the hold.
         self.owner = weakref.ref(owner)  # the thread or task that asked for it
         self.waiter = weakref.ref(waiter)  # the thread or task that was suspended until the grant
-        self.releaser: Optional[weakref.ref[_Caller]] = None
-        self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
-        self.loop: Optional[asyncio.AbstractEventLoop] = None  # of the task that waited for it
-        self.outer: List[_Hold] = []  # the holds of the enclosing with statements and of the option under, until this hold is closed
+        self.releaser: weakref.ref[_Caller] | None = None
+        self.blocked_thread: threading.Thread | None = None  # that waited for it, if a task did not
+        self.loop: asyncio.AbstractEventLoop | None = None  # of the task that waited for it
+        self.outer: list[_Hold] = []  # the holds of the enclosing with statements and of the option under, until this hold is closed
         self.inner_lost_at = -math.inf  # when the loss of an inner hold last cancelled work inside this hold
         self.scoped = scoped  # it belongs to a with statement
-        self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
+        self.guard: _Guard | None = None  # None: only a call of release ends the hold
         self.runs_leader_function = False  # of lead, which cannot campaign again until the function returns
         self.given_back = False
         self.has_work_ended = False  # while the lock was held, so a later loss is not reported
         self.is_overdue = False  # its caller had not taken the grant by take_deadline
         self.was_withdrawn_at_exit = False
-        self.ticket: Optional[_Ticket] = None  # its place among the callers of its lock object
+        self.ticket: _Ticket | None = None  # its place among the callers of its lock object
         self.was_queued = False  # it has waited for one of them
-        self.on_loss: Optional[Callable[[_Hold, Lost], None]] = None
-        self.cancellation: Optional[_CancellationCheck] = None  # of its with statement, once that has begun
-        self.on_closed: Optional[Callable[[_Hold], None]] = None
+        self.on_loss: Callable[[_Hold, Lost], None] | None = None
+        self.cancellation: _CancellationCheck | None = None  # of its with statement, once that has begun
+        self.on_closed: Callable[[_Hold], None] | None = None
 
         # How it is given back. Closing the session is enough, unless the end must count as a release.
         self.needs_release = "lockDelayMs" in options.fields or "atLeastMs" in options.fields
@@ -88,13 +87,13 @@ class _Hold(_HoldState):
         self._is_work_cancelled = False  # so the end of the work does not shorten the lock delay
 
         # Only the engine's thread uses these.
-        self._session: Optional[_Session] = None
-        self._loop_monitor: Optional[_LoopMonitor] = None
-        self.health: Optional[_HealthChecks] = None  # until the hold is over
+        self._session: _Session | None = None
+        self._loop_monitor: _LoopMonitor | None = None
+        self.health: _HealthChecks | None = None  # until the hold is over
         self._is_loss_reported = self._is_closing = False
         self._ignored_loss_logged_at = -math.inf
 
-    def over(self) -> Optional[Lost]:
+    def over(self) -> Lost | None:
         """Return why the claim is over; None: it is not."""
         if os.getpid() != self.process:
             return Lost("NOT_HOLDER", f"{self.name}: it is held by the process that this one was forked from")
@@ -123,7 +122,7 @@ class _Hold(_HoldState):
             return False
         return self._was_lost or not self.given_back
 
-    def lost_holds(self) -> List[_Hold]:
+    def lost_holds(self) -> list[_Hold]:
         """Return which of this hold and its outer holds are lost."""
         return [hold for hold in [self, *self.outer] if hold.is_lost()]
 
@@ -157,7 +156,7 @@ class _Hold(_HoldState):
         self.engine.post(self._renew)
         return self.next_renewal
 
-    def note_outcome(self, error: Optional[BaseException]) -> None:
+    def note_outcome(self, error: BaseException | None) -> None:
         """Note how a leader's work has ended, for its resignation."""
         if self.kind != "elections" or self.over():
             return
@@ -367,7 +366,7 @@ class _Hold(_HoldState):
     def _release(self, session: _Session) -> _Closing:
         """Return the task that releases the hold. After a loss, its request confirms that the work has stopped."""
         is_session_over = self._reasons["first"][0] == "SESSION_OVER"
-        steps: List[_Request] = []
+        steps: list[_Request] = []
         # A session that its holder has given up may still live, and its interrupted work must not count as released.
         if self.needs_release and (not is_session_over or "lockDelayMs" in self.options.fields):
             fields = {"token": self.token, "ended": True, **({"reason": self._resign_reason} if self._resign_reason else {})}

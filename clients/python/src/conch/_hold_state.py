@@ -1,10 +1,9 @@
 """The part of a hold that its tasks need: its grant, its deadlines, and why it has ended."""
 
-from __future__ import annotations
-
 import logging
 import math
-from typing import Any, Dict, List, Mapping, Optional, Tuple
+from collections.abc import Mapping
+from typing import Any
 
 from ._clock import _now
 from ._engine import _Engine
@@ -35,27 +34,27 @@ class _HoldState:
 
         # The result of the request.
         self.decided = _Event()  # the hold has a token or a failure, or has ended
-        self.failure: Optional[ConchError] = None
+        self.failure: ConchError | None = None
         self.token = 0
-        self.names: List[str] = []  # of all granted locks
+        self.names: list[str] = []  # of all granted locks
         self.grant: Mapping[str, Any] = {}  # the response that granted the claim
-        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
+        self._delivery: dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.take_deadline = math.inf  # when the grant is given back, unless its caller has taken it
         self.start_deadline = math.inf  # from then on, too little of the maximum hold time is left for work to start
-        self.next_renewal: Optional[_Event] = None  # for which the caller waits before it takes the grant
+        self.next_renewal: _Event | None = None  # for which the caller waits before it takes the grant
 
         # How it ends.
         self._ended_at = math.inf
         self.confirm_at = -math.inf  # before this, the cluster must not hear that the work has stopped
         self.ended = _Event()
-        self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
+        self._reasons: dict[str, tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self.was_ended_by_operator = False  # the cluster has reported that of its session
         self._transferring = False  # a transfer is in flight, or has succeeded
         self.closed = _Event()  # its caller need not wait any longer for the release or the withdrawal
         self.withdrawn = _Event()  # the client has stopped trying to end the claim, which may be long after closed
         self.requeues = False  # its caller waits for withdrawn, and then requests the lock again
         self.left_behind = ""  # says what may stay held, because the cluster has not confirmed the withdrawal
-        self._warner: Dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
+        self._warner: dict[str, object] = {}  # has the call that warns of left_behind, which setdefault decides
 
     @property
     def delivered(self) -> bool:

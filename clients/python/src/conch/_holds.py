@@ -1,11 +1,8 @@
 """The acquisitions of one lock object, and which of them a caller means."""
 
-from __future__ import annotations
-
 import os
 import weakref
 from contextvars import ContextVar
-from typing import Dict, List, Optional, Tuple
 
 from ._callers import _Caller, _caller, _has_ended
 from ._events import _Gate
@@ -14,19 +11,19 @@ from ._hold import _Hold
 _MIN_REMEMBERED = 64  # callers of a lock object, above which those that have ended are forgotten
 
 # The holds of the enclosing with statements, outermost first, and the hold that a call of acquire waits for.
-_enclosing: ContextVar[Tuple[_Hold, ...]] = ContextVar("conch", default=())
+_enclosing: ContextVar[tuple[_Hold, ...]] = ContextVar("conch", default=())
 
 
 def _enclose(hold: _Hold) -> None:
     _enclosing.set((*[h for h in _enclosing.get() if not h.given_back and (h.scoped or not h.delivered)], hold))
 
 
-def _enclosing_holds() -> List[_Hold]:
+def _enclosing_holds() -> list[_Hold]:
     """Return the locks and leaderships of the with statements of this context, which a task inherits from its creator."""
     return [h for h in _enclosing.get() if h.scoped and h.delivered and not h.given_back and h.process == os.getpid()]
 
 
-def _protecting_holds(enclosing: List[_Hold], caller: _Caller) -> List[_Hold]:
+def _protecting_holds(enclosing: list[_Hold], caller: _Caller) -> list[_Hold]:
     """Return the enclosing holds whose with statements a caller is in, without those that it has only inherited.
 
     A lost hold counts only until its statement is gone, because its __exit__ may never be called.
@@ -41,17 +38,17 @@ class _Holds:
     def __init__(self, exclusive: bool) -> None:
         self.process = os.getpid()
         self.turn = _Gate() if exclusive else None  # admits one caller at a time, also while a lost holder still works
-        self.open: Dict[_Hold, None] = {}  # those that are not closed yet, oldest first
-        self.last: Optional[_Hold] = None  # the newest one that has had its turn
-        self.entered_directly: Dict[_Hold, None] = {}  # by a call of __enter__ that awaits its call of __exit__
+        self.open: dict[_Hold, None] = {}  # those that are not closed yet, oldest first
+        self.last: _Hold | None = None  # the newest one that has had its turn
+        self.entered_directly: dict[_Hold, None] = {}  # by a call of __enter__ that awaits its call of __exit__
         # The hold that each caller last acquired or released; None: its last attempt to acquire failed.
-        self._used: Dict[weakref.ref[_Caller], Optional[_Hold]] = {}
+        self._used: dict[weakref.ref[_Caller], _Hold | None] = {}
         self._max_used = _MIN_REMEMBERED
 
     def remove(self, hold: _Hold) -> None:
         self.open.pop(hold, None)
 
-    def remember(self, caller: _Caller, hold: Optional[_Hold]) -> None:
+    def remember(self, caller: _Caller, hold: _Hold | None) -> None:
         self._used[weakref.ref(caller)] = hold
         if len(self._used) > self._max_used:
             for reference in list(self._used):
@@ -59,23 +56,23 @@ class _Holds:
                     self._used.pop(reference, None)
             self._max_used = max(_MIN_REMEMBERED, 2 * len(self._used))
 
-    def _held(self) -> List[_Hold]:
+    def _held(self) -> list[_Hold]:
         return [hold for hold in list(self.open) if hold.delivered and not hold.given_back]
 
     def is_held(self) -> bool:
         return any([hold.is_live() for hold in self._held()])
 
     @staticmethod
-    def _own(holds: List[_Hold], caller: _Caller) -> Optional[_Hold]:
+    def _own(holds: list[_Hold], caller: _Caller) -> _Hold | None:
         """Return the caller's newest hold, or else that of the innermost with statement whose context the caller has inherited."""
         own = [hold for hold in holds if hold.owner() is caller] or [hold for hold in _enclosing.get() if hold.scoped and hold in holds]
         return own[-1] if own else None
 
-    def acquired_by(self, caller: _Caller) -> Optional[_Hold]:
+    def acquired_by(self, caller: _Caller) -> _Hold | None:
         """Return the newest hold that a caller has from acquire(), and has not released."""
         return self._own([hold for hold in self._held() if not hold.scoped], caller)
 
-    def current(self, caller: Optional[_Caller] = None) -> Optional[_Hold]:
+    def current(self, caller: _Caller | None = None) -> _Hold | None:
         """Return the hold that the object shows. A caller that has none of several holds sees a lost one, or else the oldest."""
         if self.turn:
             return self.last
@@ -84,14 +81,14 @@ class _Holds:
             return held[0] if held else self.last
         return self._own(held, caller or _caller()) or ([hold for hold in held if hold.over()] or held)[0]
 
-    def relied_on(self, caller: _Caller) -> Optional[_Hold]:
+    def relied_on(self, caller: _Caller) -> _Hold | None:
         """Return the hold that protects a caller's work. A former holder cannot rely on that of its successor."""
         hold, last = self.current(caller), self._used.get(weakref.ref(caller))
         if hold and last and last.owner() is caller and not self._own([hold], caller) and not self._may_act_for(caller, hold):
             return last
         return hold
 
-    def to_release(self, caller: _Caller, token: Optional[int]) -> Optional[_Hold]:
+    def to_release(self, caller: _Caller, token: int | None) -> _Hold | None:
         """Return the hold that a call of release means, if any."""
         held = self._held() or [hold for hold in [self.last] if hold and hold.delivered]
         if token is not None:
@@ -102,7 +99,7 @@ class _Holds:
             meant = [hold for hold in held if (len(held) == 1 or not hold.scoped) and self._may_act_for(caller, hold)]
         return meant[0] if meant else None
 
-    def to_exit(self, caller: _Caller) -> Optional[_Hold]:
+    def to_exit(self, caller: _Caller) -> _Hold | None:
         """Return the hold that a direct call of __exit__ means. It may come from another thread or task than __enter__."""
         scoped = [hold for hold in self._held() if hold.scoped]
         entered = list(self.entered_directly) or [hold for hold in scoped if hold.owner() is caller]

@@ -1,13 +1,10 @@
 """What a once-per-period job and its caller are told of a run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Generic, Literal, Optional, Union
+from typing import TYPE_CHECKING, Literal
 
 from ._errors import ConchError
-from ._events import _T
 
 
 @dataclass(frozen=True)
@@ -20,18 +17,18 @@ class JobRun:
     missed: int  # how many periods had no run between the previous run and this one
     host: str
     started: datetime
-    exit: Optional[int]  # the exit code; None while the job runs, or if its machine or lock was lost
+    exit: int | None  # the exit code; None while the job runs, or if its machine or lock was lost
 
 
 @dataclass(frozen=True)
-class JobResult(Generic[_T]):
+class JobResult[T]:
     """The result of a call of once. It is true if this call ran the job."""
 
     ran: bool
-    value: Optional[_T]  # what the job returned
-    run: Optional[JobRun]  # this call's run, or the run because of which the call was skipped
+    value: T | None  # what the job returned
+    run: JobRun | None  # this call's run, or the run because of which the call was skipped
     paused: bool = False  # the call was skipped because of conch jobs pause
-    record_error: Optional[ConchError] = None  # why the run's result could not be recorded; the run then counts as lost
+    record_error: ConchError | None = None  # why the run's result could not be recorded; the run then counts as lost
 
     def __bool__(self) -> bool:
         return self.ran
@@ -39,19 +36,19 @@ class JobResult(Generic[_T]):
 
 if TYPE_CHECKING:  # for a type checker, a test of ran or of the result tells whether value and run are there
 
-    class _Ran(JobResult[_T]):
+    class _Ran[T](JobResult[T]):
         ran: Literal[True]
-        value: _T
+        value: T
         run: JobRun
 
         def __bool__(self) -> Literal[True]: ...
 
-    class _Skipped(JobResult[_T]):
+    class _Skipped[T](JobResult[T]):
         ran: Literal[False]
         value: None
 
         def __bool__(self) -> Literal[False]: ...
 
-    _JobOutcome = Union[_Ran[_T], _Skipped[_T]]
+    type _JobOutcome[T] = _Ran[T] | _Skipped[T]
 else:
     _JobOutcome = JobResult

@@ -1,7 +1,5 @@
 """A singleton worker: it runs while this process leads, and campaigns again after a loss or a failure."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
@@ -9,7 +7,8 @@ import math
 import os
 import sys
 import weakref
-from typing import Any, Callable, List, Optional, Tuple
+from collections.abc import Callable
+from typing import Any
 
 from ._callers import _caller
 from ._cancellation import _CancellationCheck
@@ -62,7 +61,7 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     time_left, deadline = wait, _deadline_after(wait)  # the timeout counts across the campaigns that fail
     while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, time_left, blocking), False
-        shutdown: Optional[BaseException] = None
+        shutdown: BaseException | None = None
         try:
             async with section as leader:
                 assert section.hold
@@ -107,7 +106,7 @@ async def _campaign_until_done(candidate: _Claim, function: Callable[[Any], Any]
     raise _forked()
 
 
-def _deadline_after(wait: Optional[float]) -> float:
+def _deadline_after(wait: float | None) -> float:
     return math.inf if wait is None else _now() + wait
 
 
@@ -119,7 +118,7 @@ async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
     hold = leader._pinned
     assert hold
 
-    async def run() -> Tuple[Any, Optional[BaseException]]:
+    async def run() -> tuple[Any, BaseException | None]:
         if hold.is_too_late_to_start():  # other tasks have run since the grant was taken
             hold.end("CLAIM_EXPIRED", _LATE_START)
             return None, hold.over()
@@ -156,13 +155,13 @@ async def _run_as_task(function: Callable[[Any], Any], leader: _Claim) -> Any:
     return result
 
 
-def _find_shutdown(error: Exception, handled: Optional[BaseException]) -> Optional[BaseException]:
+def _find_shutdown(error: Exception, handled: BaseException | None) -> BaseException | None:
     """Return the exception of a shutdown that a failing cleanup has replaced with error. handled is older than the call of lead.
 
     CancelledError does not count here, because it is also the context of every asyncio timeout.
     """
     shutdowns = SystemExit, KeyboardInterrupt, getattr(sys.modules.get("greenlet"), "GreenletExit", SystemExit)
-    seen: List[int] = [id(handled)]
+    seen: list[int] = [id(handled)]
     context = error.__context__
     while context is not None and id(context) not in seen:
         if isinstance(context, shutdowns):

@@ -4,8 +4,6 @@ The socket never blocks, and is not patched by gevent or eventlet. TLS works on 
 patched socket again.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import errno
@@ -13,7 +11,7 @@ import math
 import os
 import ssl
 from collections import deque
-from typing import Iterator, Optional
+from collections.abc import Iterator
 
 from ._addresses import _Address
 from ._clock import _now
@@ -55,10 +53,10 @@ class _Link:
         self.authenticate_at = math.inf
 
         # The probe, which is a linearizable read. Nothing else judges a node.
-        self.asked: Optional[float] = None  # since when an answer is awaited
+        self.asked: float | None = None  # since when an answer is awaited
         self.probe_sent = -math.inf
         self.probe_again_at = math.inf  # after the node has rejected the probe
-        self.answered: Optional[float] = None  # when a probe last succeeded
+        self.answered: float | None = None  # when a probe last succeeded
         self.latency = 0.0  # of that probe, or 0 if that says nothing about the next
         self.transfer_until = -math.inf  # until then, a large message may delay the probe
 
@@ -70,7 +68,7 @@ class _Link:
         self._received, self._packet = bytearray(), bytearray()  # the frames of the input, and the payloads of an incomplete packet
         self._is_connected, self._is_secure = False, self.tls_context is None
         self._websocket = _WebSocket(address.endpoint, self.tls_context is not None) if address.is_http_proxy else None
-        self._tls: Optional[ssl.SSLObject] = None
+        self._tls: ssl.SSLObject | None = None
         if self.tls_context:
             self._tls_input, self._tls_output = ssl.MemoryBIO(), ssl.MemoryBIO()
             self._tls = self.tls_context.wrap_bio(self._tls_input, self._tls_output, server_hostname=credentials.server_name(address.host))

@@ -1,14 +1,12 @@
 """Acquires and releases the holds of a lock object, on the caller's thread. See _events for the rules of such code."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
 import os
 import threading
 import weakref
-from typing import Awaitable, Callable, Dict, List, Optional, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
@@ -38,22 +36,22 @@ _TAKE_PART = 0.1  # of a maximum hold time; it replaces _TAKE_TIMEOUT if it is s
 _MAX_MISSED_GRANTS = 10  # after which a call with a timeout gives up, and any other call warns
 _EXIT_PAUSE = 2 * _EXIT_TIMEOUT  # for which a daemon thread keeps waiting at exit, so that it ends with the process and prints no error
 
-_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
+type _WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
 
 class _Lock:
     """What a lock object shares with the objects that its with statements yield."""
 
-    def __init__(self, engines: _Engines, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
+    def __init__(self, engines: _Engines, options: _Options, under: Sequence[Callable[[], _Hold | None]]) -> None:
         self.engines, self.options = engines, options
         self._under = under  # each returns the present hold of a lock that the caller has named
-        self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
+        self.wait_check: _WaitCheck | None = None  # set by a call of once, which has the object to itself
         self.is_job = False  # likewise
-        self.health: Optional[_HealthMonitor] = None  # set by a call of lead, which also has the object to itself
+        self.health: _HealthMonitor | None = None  # set by a call of lead, which also has the object to itself
         self.holds = _Holds(options.exclusive)
-        self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
+        self._holds_after_fork: dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
-    async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
+    async def acquire(self, scope: _Scope, wait: float | None, caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
         """Return a hold that is granted. A waiter that loses its session or misses its grant queues again for the rest of its timeout."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
@@ -142,7 +140,7 @@ class _Lock:
             raise _invalid(names, problem)
         _log_later(logging.WARNING, "job %r: %s", names, problem)
 
-    def _check_arguments(self, wait: Optional[float]) -> Optional[float]:
+    def _check_arguments(self, wait: float | None) -> float | None:
         name, ttl = self.options.name, self.options.ttl
         if not name:
             raise _invalid("name", "it is empty: 1 to 512 bytes are allowed")
@@ -153,7 +151,7 @@ class _Lock:
             raise _invalid(name, f"wait {wait}, ttl {ttl}: want seconds")
         return None if wait is None or wait >= _YEAR else wait
 
-    async def _clear_the_way(self, caller: _Caller, waiter: _Caller, wait: Optional[float], blocking: bool) -> None:
+    async def _clear_the_way(self, caller: _Caller, waiter: _Caller, wait: float | None, blocking: bool) -> None:
         """Give back the holds that are over for this caller, and raise if it would wait for itself."""
         name, turn = self.options.name, self.holds.turn
         thread = threading.current_thread() if blocking and _running_task() else None  # the call stops all tasks of this thread
@@ -174,7 +172,7 @@ class _Lock:
         same_cluster = hold.engine.settings.cluster == self.engines.settings.cluster
         return same_cluster and not (hold.given_back or hold.is_abandoned() or hold.over())
 
-    def _enclosing_locks(self, waiter: _Caller) -> List[_Hold]:
+    def _enclosing_locks(self, waiter: _Caller) -> list[_Hold]:
         """Return the locks that this thread or task cannot release while it waits, innermost first."""
         holds = [h for h in reversed(_enclosing.get()) if h.scoped and h.token and h.owner() is waiter]
         return [h for h in holds if h.kind == self.options.kind == "locks" and self._is_active_here(h)]
@@ -212,7 +210,7 @@ class _Lock:
                 raise _outage_error(hold)
         hold.check()
 
-    def begin_release(self, hold: _Hold, caller: _Caller) -> Optional[Lost]:
+    def begin_release(self, hold: _Hold, caller: _Caller) -> Lost | None:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
@@ -240,7 +238,7 @@ async def _pass_gate(hold: _Hold, ticket: _Ticket, waiting: _Waiting) -> bool:
     return ticket.is_set
 
 
-async def _finish_release(hold: _Hold, lost: Optional[Lost], blocking: bool) -> None:
+async def _finish_release(hold: _Hold, lost: Lost | None, blocking: bool) -> None:
     if hold.process == os.getpid():
         await _wait_for_cleanup(hold.closed, None, blocking)
     if lost:

@@ -1,7 +1,5 @@
 """Warns when the event loop of a holder hangs. The lock stays held, because blocked code cannot be told to stop."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

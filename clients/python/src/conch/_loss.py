@@ -1,14 +1,13 @@
 """Tells a holder that it has lost its lock: on_lost and cancel_on_loss."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
 import inspect
 import math
 import os
-from typing import Any, Callable, Optional, Set
+from collections.abc import Callable
+from typing import Any
 
 from ._callers import _Caller, _current_caller
 from ._clock import _now
@@ -19,7 +18,7 @@ from ._holds import _enclosing
 from ._options import _accepts
 from ._workers import _workers
 
-_callback_tasks: Set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
+_callback_tasks: set[asyncio.Future[Any]] = set()  # the event loop keeps only weak references to them
 
 
 def _listener_context() -> contextvars.Context:
@@ -48,8 +47,8 @@ class _LossHandler:
         self._context = _listener_context() if options.on_lost else contextvars.Context()
         if blocking:
             _workers().bind_loop()
-        self._cancelled: Optional[asyncio.Task[Any]] = None
-        self.work: Optional[asyncio.Future[Any]] = None  # the task that a loss cancels in place of the holder's task
+        self._cancelled: asyncio.Task[Any] | None = None
+        self.work: asyncio.Future[Any] | None = None  # the task that a loss cancels in place of the holder's task
 
     def __call__(self, hold: _Hold, error: Lost) -> None:
         handle = functools.partial(self._context.run, self._handle, hold, error)
@@ -69,7 +68,7 @@ class _LossHandler:
             elif isinstance(task, asyncio.Task):
                 self._cancelled = task
                 task.cancel()
-        callback: Optional[Callable[..., object]] = options.on_lost
+        callback: Callable[..., object] | None = options.on_lost
         if not callback:
             return
         try:

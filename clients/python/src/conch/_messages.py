@@ -1,10 +1,9 @@
 """Converts the messages of the cluster to the values and errors that callers get."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Mapping, Optional
+from typing import Any
 
 from ._clock import _format_time
 from ._errors import ConchError
@@ -87,7 +86,7 @@ def _utf8(text: str) -> bytes:
         raise ConchError("INVALID_ARGUMENT", f"{text[max(0, e.start - 50) : e.end]!r} is not text in UTF-8") from None
 
 
-def _text_of(name: str, value: Optional[bytes]) -> Optional[str]:
+def _text_of(name: str, value: bytes | None) -> str | None:
     try:
         return None if value is None else value.decode()
     except UnicodeDecodeError:

@@ -1,7 +1,5 @@
 """Checks the options of locks and elections, and converts them to the fields of a request."""
 
-from __future__ import annotations
-
 import functools
 import getpass
 import inspect
@@ -9,15 +7,17 @@ import math
 import os
 import socket
 import sys
+from annotationlib import Format
+from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
-from typing import Any, Callable, Dict, Iterable, List, Mapping, NamedTuple, Optional, TypeVar, Union, cast
+from typing import Any, NamedTuple, cast
 
 from ._errors import Lost, _invalid
 from ._messages import _utf8
 
-_Duration = Union[float, timedelta]  # a number counts seconds
-_OnLost = Union[Callable[[Lost], object], Callable[[], object], None]
-_Factory = TypeVar("_Factory", bound=Callable[..., Any])
+# The aliases in public signatures are no type statements, so that help() shows the types and not these private names.
+_Duration = float | timedelta  # a number counts seconds
+_OnLost = Callable[[Lost], object] | Callable[[], object] | None
 _MAX_LABELS, _MAX_LABEL_BYTES = 16, 1024  # in one request, as the cluster allows
 _MIN_TTL, _MAX_TTL = 0.5, 86400.0  # seconds, as the cluster allows
 _DEFAULT_LOCK_DELAY = 5.5  # seconds; a holder that has lost its lock gets 5 s to stop
@@ -29,16 +29,16 @@ class _Options(NamedTuple):
     kind: str  # locks or elections
     name: str
     fields: Mapping[str, Any]  # of the request
-    wait: Optional[float]
+    wait: float | None
     ttl: float  # that the client counts
     session_ttl: float  # that the cluster counts; it may include the default lock delay
     on_lost: _OnLost
-    cancel_on_loss: Optional[bool]  # None: only async with is cancelled
+    cancel_on_loss: bool | None  # None: only async with is cancelled
 
     @property
-    def items(self) -> List[Mapping[str, Any]]:
+    def items(self) -> list[Mapping[str, Any]]:
         """The requested locks, or the election."""
-        items: List[Mapping[str, Any]] = self.fields.get("items", [self.fields])
+        items: list[Mapping[str, Any]] = self.fields.get("items", [self.fields])
         return items
 
     @property
@@ -68,7 +68,7 @@ class _Options(NamedTuple):
         return not mine.get("mode") == theirs.get("mode") == "SHARED"
 
 
-def _suggests_wait(factory: _Factory) -> _Factory:
+def _suggests_wait[F: Callable[..., Any]](factory: F) -> F:
     """Make a function that creates a lock point to its option wait, if it gets the options that other libraries have for waiting."""
 
     @functools.wraps(factory)
@@ -81,13 +81,21 @@ def _suggests_wait(factory: _Factory) -> _Factory:
                 )
         return factory(*args, **options)
 
-    return cast(_Factory, checked)
+    return cast(F, checked)
+
+
+def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature of a user's function.
+
+    Its annotations may have names that are imported only for a type checker, and its decorator may supply further arguments.
+    """
+    return inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
 
 
 def _accepts(function: Callable[..., Any], count: int) -> bool:
     """Report whether a function can be called with so many arguments. Some built-in functions have no signature, and count as able."""
     try:
-        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply further arguments
+        signature = _signature_of(function)
     except (TypeError, ValueError):
         return True
     try:
@@ -102,20 +110,20 @@ def _check_on_lost(name: str, on_lost: _OnLost) -> None:
         raise TypeError(f"{name}: on_lost must be a function that takes the error Lost, or no argument; got {on_lost!r}")
 
 
-def _names(option: str, names: Iterable[str]) -> List[str]:
+def _names(option: str, names: Iterable[str]) -> list[str]:
     if isinstance(names, (str, bytes)):
         raise TypeError(f"{option} is {names!r}, not a list of names")
     return [_utf8(name).decode() for name in names]
 
 
 def _items(
-    name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: Optional[int], capacity: Optional[int]
-) -> Dict[str, Any]:
+    name: str, shared: bool, or_: Iterable[str], and_: Iterable[str], permits: int | None, capacity: int | None
+) -> dict[str, Any]:
     """Return the fields of a request that say which locks to acquire, and in which mode."""
     alternatives, additional = _names("or_", or_), _names("and_", and_)
     if alternatives and additional:
         raise _invalid(name, "and_ and or_ cannot be combined: request all of the locks, or one of them")
-    mode: Dict[str, Any] = {"mode": "SHARED" if shared else "EXCLUSIVE"}
+    mode: dict[str, Any] = {"mode": "SHARED" if shared else "EXCLUSIVE"}
     if capacity is not None:
         if shared:
             raise _invalid(name, "shared and capacity cannot be combined: request a shared lock, or permits of a semaphore")
@@ -139,7 +147,7 @@ def _float_seconds(duration: _Duration) -> float:
     return float(_seconds(duration))
 
 
-def _timeout_seconds(timeout: Optional[_Duration]) -> Optional[float]:
+def _timeout_seconds(timeout: _Duration | None) -> float | None:
     return None if timeout is None else _float_seconds(timeout)
 
 
@@ -152,12 +160,12 @@ def _millis(name: str, option: str, duration: _Duration) -> int:
 
 
 def _claim_fields(
-    name: str, labels: Optional[Mapping[str, str]], lock_delay: Optional[_Duration], at_least: _Duration, at_most: _Duration
-) -> Dict[str, Any]:
+    name: str, labels: Mapping[str, str] | None, lock_delay: _Duration | None, at_least: _Duration, at_most: _Duration
+) -> dict[str, Any]:
     """Return the request fields for the options that locks and elections have in common."""
     if lock_delay is None:
         lock_delay = _DEFAULT_LOCK_DELAY if _seconds(at_most) else 0  # a longer session would not extend the maximum hold time
-    fields: Dict[str, Any] = {"labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in labels.items()}} if labels else {}
+    fields: dict[str, Any] = {"labels": {_utf8(k).decode(): _utf8(v).decode() for k, v in labels.items()}} if labels else {}
     durations = ("lockDelayMs", "lock_delay", lock_delay), ("atLeastMs", "at_least", at_least), ("atMostMs", "at_most", at_most)
     for field, option, duration in durations:
         if duration != 0 and (millis := _millis(name, option, duration)):
@@ -165,7 +173,7 @@ def _claim_fields(
     return fields
 
 
-def _session_ttl(ttl: float, lock_delay: Optional[_Duration], fields: Mapping[str, Any]) -> float:
+def _session_ttl(ttl: float, lock_delay: _Duration | None, fields: Mapping[str, Any]) -> float:
     """Return the TTL to request. The default lock delay is a longer session, because a claim's delay costs memory and a request."""
     if lock_delay is not None or "lockDelayMs" in fields or not _MIN_TTL <= ttl <= _MAX_TTL:  # the cluster rejects such a TTL
         return ttl
@@ -187,7 +195,7 @@ def _labels_of_process(process: int) -> Mapping[str, str]:
     return {k: v.encode("utf-8", "replace")[:200].decode("utf-8", "ignore") for k, v in labels.items() if v}
 
 
-def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> Dict[str, str]:
+def _with_defaults(given: Mapping[str, str], defaults: Mapping[str, str]) -> dict[str, str]:
     """Add default labels to those that the user has given, as far as the cluster's limits allow."""
     if not given:
         return dict(defaults)  # the defaults alone are within the limits

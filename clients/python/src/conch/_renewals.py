@@ -1,10 +1,9 @@
 """The keep-alives of a client. The number of a keep-alive is its time of sending, so an acknowledgement gives the deadline."""
 
-from __future__ import annotations
-
 import math
 import time
-from typing import Dict, Iterable, List, Optional, Protocol
+from collections.abc import Iterable
+from typing import Protocol
 
 from ._codec import _encode, _Message
 from ._link import _Link
@@ -34,7 +33,7 @@ class _Group:
     """The sessions of one TTL. They are renewed together after a third of the TTL, and again after a sixth if that is unacknowledged."""
 
     def __init__(self, ttl: float, now: float) -> None:
-        self.sessions: Dict[_Renewable, bytes] = {}  # with the encoded ID
+        self.sessions: dict[_Renewable, bytes] = {}  # with the encoded ID
         self.round_began = now
         self.due = self.next_round = now + ttl / 3
 
@@ -48,10 +47,10 @@ class _Renewals:
     """The open sessions of a client, which also get their events from here."""
 
     def __init__(self) -> None:
-        self.sessions: Dict[int, _Renewable] = {}  # by ID
+        self.sessions: dict[int, _Renewable] = {}  # by ID
         self.deadline = math.inf  # no held lock expires before this
-        self._groups: Dict[float, _Group] = {}  # by TTL; none is empty
-        self._urgent: Dict[_Renewable, None] = {}
+        self._groups: dict[float, _Group] = {}  # by TTL; none is empty
+        self._urgent: dict[_Renewable, None] = {}
         self._is_lasting = False  # a keep-alive was acknowledged; short holds never get that far
 
     def shortest_ttl(self) -> float:
@@ -95,7 +94,7 @@ class _Renewals:
                 group.begin_round(ttl, now)
                 self._send(link, group.sessions, now)
 
-    def tick(self, link: Optional[_Link], now: float) -> float:
+    def tick(self, link: _Link | None, now: float) -> float:
         """Send the keep-alives that are due, and return when the next ones are. A new link starts with a round of its own."""
         if link and self._urgent:
             urgent, self._urgent = self._urgent, {}
@@ -115,7 +114,7 @@ class _Renewals:
 
     def _send(self, link: _Link, sessions: Iterable[_Renewable], now: float) -> None:
         number = _encode("KeepAlive", {"number": max(1, int(now * 1000))})
-        entries: List[bytes] = []
+        entries: list[bytes] = []
         for session in sessions:
             if session.is_known_to(link):
                 ids = self._groups[session.ttl].sessions

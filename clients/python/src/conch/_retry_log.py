@@ -1,7 +1,5 @@
 """Reports the errors that a call retries, which its caller never sees."""
 
-from __future__ import annotations
-
 import logging
 import math
 

@@ -6,18 +6,16 @@ contextlib.ExitStack. Each lookup therefore returns a new object, to which no fr
 calls before any Python code runs, as functools.lru_cache does. The hold's _Guard follows the object and the count.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import threading
+from collections.abc import Callable
 from types import FunctionType
-from typing import Any, Callable, Optional, TypeVar, cast
+from typing import Any, cast
 
 from ._guard import _Guard
 from ._hold import _Hold
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 _lookups_of_exit = threading.local()  # has the scope of the thread's last lookup, until __enter__ takes it
 _count_calls = functools.lru_cache(maxsize=0)
 
@@ -25,10 +23,10 @@ _count_calls = functools.lru_cache(maxsize=0)
 class _Scope:
     """The state of one with statement, or of one direct call of acquire or __enter__."""
 
-    def __init__(self, subject: Optional[int] = None) -> None:
+    def __init__(self, subject: int | None = None) -> None:
         self.guard = _Guard(self)  # for its hold
         self.subject = subject  # the ID of the object on which __exit__ was looked up; None for a class
-        self.hold: Optional[_Hold] = None
+        self.hold: _Hold | None = None
 
     def give_back(self) -> None:
         if self.hold:
@@ -42,7 +40,7 @@ class _ScopedExit(functools.partial):  # type: ignore[type-arg]
     The descriptor, and the result of its lookup on a class, pass for the plain function, so that programs can wrap and mock them.
     """
 
-    def __get__(self, instance: object, owner: object = None) -> Callable[..., Any]:
+    def __get__(self, instance: object, owner: object = None) -> Callable[..., Any]:  # type: ignore[override]
         function = self.__wrapped__
         counted, scope = _count_calls(function), _Scope(None if instance is None else id(instance))
         method: Callable[..., Any]
@@ -63,14 +61,14 @@ class _ScopedExit(functools.partial):  # type: ignore[type-arg]
         return getattr(self.func if name == "__wrapped__" else self.__wrapped__, name)
 
 
-def _exits_scope(method: _F) -> _F:
+def _exits_scope[F: Callable[..., Any]](method: F) -> F:
     """Decorate __exit__ or __aexit__, which must give back the hold before it returns. Its scope has no hold in a direct call."""
-    return cast(_F, functools.update_wrapper(_ScopedExit(method), method))
+    return cast(F, functools.update_wrapper(_ScopedExit(method), method))
 
 
 def _enter_scope(instance: object, exit_name: str) -> _Scope:
     """Return the scope of the with statement that is entering an object, or a new scope if the program calls __enter__ directly."""
-    scope: Optional[_Scope] = vars(_lookups_of_exit).pop("scope", None)
+    scope: _Scope | None = vars(_lookups_of_exit).pop("scope", None)
     if not scope or scope.guard.is_over() or scope.guard.was_exited():
         return _Scope()
     if scope.subject is None:  # a wrapper that has replaced the method uses one lookup for all statements

@@ -1,12 +1,10 @@
 """The task of one hold: it opens a session, makes the claim, follows the claim's events, and sends the holder's writes."""
 
-from __future__ import annotations
-
 import logging
 import math
 import os
 import re
-from typing import List, NamedTuple, Optional
+from typing import NamedTuple
 
 from ._call import _Outcome
 from ._clock import _now, _wall_clock
@@ -35,9 +33,9 @@ class _Wait(NamedTuple):
     """How a caller waits for a grant."""
 
     began: float
-    seconds: Optional[float]  # None: forever
-    under: List[int]  # the tokens of the locks that the caller holds, and has named
-    enclosing: List[int]  # the same for the locks of its with statements
+    seconds: float | None  # None: forever
+    under: list[int]  # the tokens of the locks that the caller holds, and has named
+    enclosing: list[int]  # the same for the locks of its with statements
     take_timeout: float  # seconds after which a grant is given back if the caller has not taken it
 
 
@@ -71,9 +69,9 @@ class _Session(_Task):
         self.id = 0
         self._nonce: bytes = _random_bytes(16)
         self.opening = {"nonce": self._nonce, "ttlMs": round(hold.options.session_ttl * 1000), "labels": _labels()}
-        self.opening_links: List[_Link] = []  # that OpenSession was sent on
+        self.opening_links: list[_Link] = []  # that OpenSession was sent on
         self.has_timed_out = False  # while the cluster was failing
-        self.link: Optional[_Link] = None  # on which the session was last opened or attached
+        self.link: _Link | None = None  # on which the session was last opened or attached
         self.sequence = 0  # of its last request that changes something
         self.acknowledged = -math.inf
         self._created = 0  # the Unix time in milliseconds that makes OpenSession with a claim safe to repeat
@@ -89,10 +87,10 @@ class _Session(_Task):
         self._under = wait.under + wait.enclosing
         self._is_claimed = False  # the cluster has queued or granted it
         self._was_queued = False
-        self._standby_log: Optional[_StandbyLog] = None  # of a candidate that was queued
-        self._grant: Optional[_Message] = None
+        self._standby_log: _StandbyLog | None = None  # of a candidate that was queued
+        self._grant: _Message | None = None
         self._needed = self.ttl / 2  # how much of the session must remain for the grant to be handed over
-        self._writes: List[_Write] = []  # one for each caller that waits
+        self._writes: list[_Write] = []  # one for each caller that waits
 
     def _is_easy_to_abandon(self) -> bool:
         """Report whether OpenSession may carry the claim. Such a claim is hard to cancel, so it must not block for long, or preempt."""
@@ -129,10 +127,10 @@ class _Session(_Task):
         while self._writes:
             self._writes.pop(0).fail(type(error)(error.code, error.message))  # each caller adds its own traceback
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         if not self._hold.is_live():
             return None
-        request: Optional[_Request] = None
+        request: _Request | None = None
         if not self.id:
             request = "openSession", self._open_request(link)
         elif not self._is_attached:

@@ -1,7 +1,5 @@
 """Logs what happens to a candidate while it waits."""
 
-from __future__ import annotations
-
 import logging
 import math
 

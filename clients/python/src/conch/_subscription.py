@@ -1,11 +1,8 @@
 """The task of one watch: it reads the present value, and then follows the changes, also from one node to the next."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections import deque
-from typing import List, Optional
 
 from ._call import _Outcome
 from ._codec import _decode, _Message
@@ -25,7 +22,7 @@ class _Update(_Outcome):
 
     def __init__(self) -> None:
         super().__init__()
-        self.values: List[Optional[bytes]] = []  # oldest first; None: there is no such key or leader
+        self.values: list[bytes | None] = []  # oldest first; None: there is no such key or leader
         self.is_connected = True
         self.was_waiting = False  # the values were there when the caller asked
 
@@ -36,14 +33,14 @@ class _Subscription(_Task):
         super().__init__(dispatcher)
         self._target, self._name, self._closed = {"space": space, "key": name}, name, weakref.ref(closed)
         self._revision = 0  # up to which all changes are known; 0: the present value must be read
-        self._read_on: Optional[_Link] = None  # its cell has that revision; None before the first value
-        self._compacted_after: Optional[int] = None  # the revision from which the history was missing
+        self._read_on: _Link | None = None  # its cell has that revision; None before the first value
+        self._compacted_after: int | None = None  # the revision from which the history was missing
         self._stream_id = 0  # of the request that delivers the changes; 0: there is none
         self._interrupted_at = math.inf  # since when changes cannot arrive
-        self._unread: deque[Optional[bytes]] = deque()
+        self._unread: deque[bytes | None] = deque()
         self._unread_bytes = 0
-        self._update: Optional[_Update] = None  # that the caller waits for
-        self._error: Optional[ConchError] = None  # that has ended the watch
+        self._update: _Update | None = None  # that the caller waits for
+        self._error: ConchError | None = None  # that has ended the watch
         self._is_connected = self._was_connected = True  # now, and in the last update
         self._skip_log = _RetryLog()
 
@@ -66,7 +63,7 @@ class _Subscription(_Task):
         closed = self._closed()
         return closed is not None and not closed.is_set
 
-    def next_request(self, link: _Link) -> Optional[_Request]:
+    def next_request(self, link: _Link) -> _Request | None:
         if not self._is_wanted():
             if self._stream_id in self.dispatcher.streams:
                 return "cancelWatch", {"watch": self._stream_id}
@@ -106,7 +103,7 @@ class _Subscription(_Task):
         self._add(record)
         self._revision, self._read_on, self._compacted_after = max(1, result.get("revision", 0)), link, None
 
-    def _add(self, record: Optional[_Message]) -> None:
+    def _add(self, record: _Message | None) -> None:
         value = None if record is None else record.get("value", b"")
         if value is not None and self._target["space"] == "ELECTIONS":
             leader = _decode("ElectionInfo", value).get("leader")

@@ -3,8 +3,6 @@
 All engines of a process share one connection without a mutex. A race between two of them can only delay or reorder lines.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import os

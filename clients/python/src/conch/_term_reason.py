@@ -1,8 +1,7 @@
 """How a leader tells the cluster whether its work has failed. docs/wire-protocol.md describes the reasons."""
 
-from __future__ import annotations
-
-from typing import Any, Mapping, Optional
+from collections.abc import Mapping
+from typing import Any
 
 from ._errors import ConchError
 
@@ -10,7 +9,7 @@ _FAILED, _STOPPED, _LOST = "failed: ", "stopped", "lost"
 _MAX_TYPE_NAME = 50  # characters, so that a reason stays within the cluster's 256 bytes
 
 
-def _term_reason(error: Optional[BaseException], predecessor: Mapping[str, Any]) -> Optional[str]:
+def _term_reason(error: BaseException | None, predecessor: Mapping[str, Any]) -> str | None:
     """Return the reason to resign with after work that ended with error, or None if the cluster needs no report.
 
     The reason has only the type of an exception, because its message may contain secrets.
@@ -23,7 +22,7 @@ def _term_reason(error: Optional[BaseException], predecessor: Mapping[str, Any])
     return None
 
 
-def _is_failure(error: Optional[BaseException]) -> bool:
+def _is_failure(error: BaseException | None) -> bool:
     if isinstance(error, SystemExit):
         return error.code not in (None, 0)
     return isinstance(error, Exception) and not (isinstance(error, ConchError) and error.code == "CLOSED")

@@ -1,9 +1,8 @@
 """Watches of keys and of leaders, on the caller's thread. See _events for the rules of such code."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import Any, AsyncGenerator, Callable, Generator, NoReturn, Optional
+from collections.abc import AsyncGenerator, Callable, Generator
+from typing import Any, NoReturn
 
 from ._clock import _now
 from ._engine import _Engine, _Engines
@@ -11,7 +10,7 @@ from ._events import _complete, _Event, _wait_for
 from ._messages import _text_of, _utf8
 from ._subscription import _Subscription, _Update
 
-_OnConnection = Optional[Callable[[bool], object]]
+_OnConnection = Callable[[bool], object] | None
 _SLOW_CALLER = 1.0  # seconds; a caller that takes longer for one value of a key is given the newest one next
 
 
@@ -26,15 +25,15 @@ class _Watch:
         _utf8(name)
         self._engines, self._space, self._name, self._on_connection = engines, space, name, on_connection
         self.closed = _Event()
-        self._engine: Optional[_Engine] = None  # that has the subscription; a forked child subscribes again
-        self._subscription: Optional[_Subscription] = None
-        self._update: Optional[_Update] = None  # that was requested; it outlasts an interrupted wait
+        self._engine: _Engine | None = None  # that has the subscription; a forked child subscribes again
+        self._subscription: _Subscription | None = None
+        self._update: _Update | None = None  # that was requested; it outlasts an interrupted wait
         self._yielded_at = 0.0
-        self._pending: deque[Optional[bytes]] = deque()  # values that the caller has not got yet
-        self._last: Optional[bytes] = None  # that the caller has got
+        self._pending: deque[bytes | None] = deque()  # values that the caller has not got yet
+        self._last: bytes | None = None  # that the caller has got
         self._has_value, self._is_connected = False, True
 
-    async def async_values(self) -> AsyncGenerator[Optional[str], None]:
+    async def async_values(self) -> AsyncGenerator[str | None]:
         try:
             while True:
                 yield await self.next(blocking=False)
@@ -43,7 +42,7 @@ class _Watch:
         finally:
             self.closed.set()
 
-    async def next(self, blocking: bool) -> Optional[str]:
+    async def next(self, blocking: bool) -> str | None:
         if self.closed.is_set:
             raise _WatchStopped
         if not self._has_value:
@@ -86,13 +85,13 @@ class _Watch:
                 self._on_connection(update.is_connected)
 
 
-class _Values(Generator[Optional[str], None, None]):
+class _Values(Generator[str | None]):
     """The values of a watch, for a thread. Unlike a native generator, it can be closed by another thread while it waits."""
 
     def __init__(self, watch: _Watch) -> None:
         self._watch = watch
 
-    def send(self, value: None) -> Optional[str]:
+    def send(self, value: None) -> str | None:
         try:
             return _complete(self._watch.next(blocking=True))
         except _WatchStopped:

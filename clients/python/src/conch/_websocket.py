@@ -1,7 +1,5 @@
 """The WebSocket (RFC 6455) that carries the stream through an HTTP proxy."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -4,18 +4,17 @@ If gevent or eventlet has patched threads, the workers are greenlets in the main
 Until the main thread has called the client, they are native threads.
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import os
 import sys
 import threading
 from collections import deque
-from typing import Any, Callable, Dict, Generic, Optional
+from collections.abc import Callable
+from typing import Any
 
 from ._errors import _log
-from ._events import _T, _complete, _Event, _wait_for, _wait_for_cleanup
+from ._events import _complete, _Event, _wait_for, _wait_for_cleanup
 from ._green import _green, _unpatched
 
 _EXIT_TIMEOUT = 5.0  # seconds for which a normal exit of the interpreter waits for work in the background
@@ -37,12 +36,12 @@ def _start_native_thread(function: Callable[..., object], *arguments: object) ->
     return True
 
 
-class _Job(Generic[_T]):
-    _value: _T
+class _Job[T]:
+    _value: T
 
-    def __init__(self, work: Callable[[], _T]) -> None:
+    def __init__(self, work: Callable[[], T]) -> None:
         self._work = work
-        self._error: Optional[BaseException] = None
+        self._error: BaseException | None = None
         self.done = _Event()
 
     def run(self) -> None:
@@ -53,7 +52,7 @@ class _Job(Generic[_T]):
         del self._work
         self.done.set()
 
-    async def result(self, blocking: bool) -> _T:
+    async def result(self, blocking: bool) -> T:
         await _wait_for((self.done,), None, blocking)
         if self._error:
             raise self._error
@@ -68,12 +67,12 @@ class _Pool:
         self._slots = [None] * size  # only workers take and return slots
         self._queue: deque[_Job[Any]] = deque()
         self._newest_worker_runs = [True]  # until it does, a burst of jobs starts no further worker
-        self.last: Optional[_Job[Any]] = None
+        self.last: _Job[Any] | None = None
 
     def queued(self) -> int:
         return len(self._queue)
 
-    def submit(self, work: Callable[[], _T]) -> _Job[_T]:
+    def submit[T](self, work: Callable[[], T]) -> _Job[T]:
         """Queue a job. If the process can start no thread, the job runs in the calling thread."""
         job = _Job(work)
         self._queue.append(job)
@@ -114,7 +113,7 @@ class _Workers:
         self.callbacks = _Pool(_MAX_CALLBACK_THREADS, self.start_worker)
         self.files = _Pool(1, self.start_worker)  # reads them for callers, whose code does no I/O
         self.logs = _Pool(1, self.start_worker)
-        self._spawn: Optional[Callable[[Callable[[], None]], None]] = None  # starts a greenlet; any thread may call it
+        self._spawn: Callable[[Callable[[], None]], None] | None = None  # starts a greenlet; any thread may call it
 
     def bind_loop(self) -> None:
         """If threads are patched, let the workers run in the event loop of the main thread. That of a pool's thread may never run."""
@@ -141,7 +140,7 @@ def _start_daemon(work: Callable[[], None]) -> None:
         work()
 
 
-_workers_by_process: Dict[int, _Workers] = {}  # a forked process has none of its parent's threads
+_workers_by_process: dict[int, _Workers] = {}  # a forked process has none of its parent's threads
 
 
 def _workers() -> _Workers:
@@ -149,14 +148,14 @@ def _workers() -> _Workers:
     return _workers_by_process.get(process) or _workers_by_process.setdefault(process, _Workers())
 
 
-def _log_later(level: int, message: str, *arguments: object, error: Optional[BaseException] = None) -> None:
+def _log_later(level: int, message: str, *arguments: object, error: BaseException | None = None) -> None:
     """Log from a thread that no call waits for. A handler may be slow, or its mutex may be held by an interrupted thread."""
     logs = _workers().logs
     if logs.queued() < _MAX_LOG_RECORDS and _log.getEffectiveLevel() <= level:
         logs.submit(functools.partial(_log_in_process, os.getpid(), level, message, arguments, error))
 
 
-def _log_in_process(process: int, level: int, message: str, arguments: Any, error: Optional[BaseException]) -> None:
+def _log_in_process(process: int, level: int, message: str, arguments: Any, error: BaseException | None) -> None:
     if process == os.getpid():  # a forked child may have inherited the greenlet that runs this
         _log.log(level, message, *arguments, exc_info=error)
 

@@ -1,22 +1,19 @@
 """Finds the name of a time zone, by which the cluster knows its rules."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
 import time
 from datetime import timedelta, timezone, tzinfo
 from pathlib import Path
-from typing import Optional, Union
 
 from ._errors import _invalid
 
-_Zone = Union[tzinfo, str, None]  # a string is a name such as Europe/Rome; None is the zone of this machine
+_Zone = tzinfo | str | None  # a string is a name such as Europe/Rome; None is the zone of this machine
 _LOCAL_TIME_FILE, _ZONE_NAME_FILE, _ZONE_DIRECTORY = "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"
 
 
-def _zone_name(job: str, zone: Union[tzinfo, str]) -> Optional[str]:
+def _zone_name(job: str, zone: tzinfo | str) -> str | None:
     """Return the name of a zone that the caller has given, if it has one."""
     if not isinstance(zone, (tzinfo, str)):
         raise TypeError(f"zone is {zone!r}, not a name such as 'Europe/Rome', or a tzinfo")
@@ -33,7 +30,7 @@ def _whole_hour_zone(hours: int) -> str:
     return f"Etc/GMT{-hours:+}" if hours else "UTC"  # these names have the opposite sign
 
 
-def _machine_zone_name() -> Optional[str]:
+def _machine_zone_name() -> str | None:
     """Return the name of this machine's zone, if it has one."""
     variable = os.environ.get("TZ", _LOCAL_TIME_FILE)
     source = variable.lstrip(":") if variable != ":" else _LOCAL_TIME_FILE
