@@ -8345,6 +8345,8 @@ type Candidate struct {
 	Identity       string                 `protobuf:"bytes,11,opt,name=identity,proto3" json:"identity,omitempty"`                                     // as in LockHolder
 	OverdueMs      uint64                 `protobuf:"varint,12,opt,name=overdue_ms,json=overdueMs,proto3" json:"overdue_ms,omitempty"`                 // the time since the session's last keep-alive if the next one is overdue; otherwise 0
 	DisconnectedMs uint64                 `protobuf:"varint,190,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"` // as in SessionInfo
+	Preemptor      uint64                 `protobuf:"varint,191,opt,name=preemptor,proto3" json:"preemptor,omitempty"`                                 // the session that would preempt this candidate after a transfer: another candidate, or the leader if it campaigns again
+	TenureMs       uint64                 `protobuf:"varint,192,opt,name=tenure_ms,json=tenureMs,proto3" json:"tenure_ms,omitempty"`                   // as in Leader; set only with preemptor
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -8466,6 +8468,20 @@ func (x *Candidate) GetOverdueMs() uint64 {
 func (x *Candidate) GetDisconnectedMs() uint64 {
 	if x != nil {
 		return x.DisconnectedMs
+	}
+	return 0
+}
+
+func (x *Candidate) GetPreemptor() uint64 {
+	if x != nil {
+		return x.Preemptor
+	}
+	return 0
+}
+
+func (x *Candidate) GetTenureMs() uint64 {
+	if x != nil {
+		return x.TenureMs
 	}
 	return 0
 }
@@ -15930,7 +15946,9 @@ type AuditEvent struct {
 	Token         uint64                 `protobuf:"varint,14,opt,name=token,proto3" json:"token,omitempty"`     // token of that holder
 	Count         uint64                 `protobuf:"varint,15,opt,name=count,proto3" json:"count,omitempty"`     // number of deleted keys; for a resize, the new capacity, or 0 if the resize was removed
 	Reason        string                 `protobuf:"bytes,16,opt,name=reason,proto3" json:"reason,omitempty"`
-	Outcome       string                 `protobuf:"bytes,17,opt,name=outcome,proto3" json:"outcome,omitempty"` // done, begun, or failed
+	Outcome       string                 `protobuf:"bytes,17,opt,name=outcome,proto3" json:"outcome,omitempty"`                                   // done, begun, or failed
+	Successor     uint64                 `protobuf:"varint,190,opt,name=successor,proto3" json:"successor,omitempty"`                             // for a transfer, the session of the chosen candidate; 0 below feature level 8
+	SuccessorHost string                 `protobuf:"bytes,191,opt,name=successor_host,json=successorHost,proto3" json:"successor_host,omitempty"` // the host label of that candidate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16080,6 +16098,20 @@ func (x *AuditEvent) GetReason() string {
 func (x *AuditEvent) GetOutcome() string {
 	if x != nil {
 		return x.Outcome
+	}
+	return ""
+}
+
+func (x *AuditEvent) GetSuccessor() uint64 {
+	if x != nil {
+		return x.Successor
+	}
+	return 0
+}
+
+func (x *AuditEvent) GetSuccessorHost() string {
+	if x != nil {
+		return x.SuccessorHost
 	}
 	return ""
 }
@@ -16809,7 +16841,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x10TransferResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x125\n" +
-	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xe5\x03\n" +
+	"\bstopping\x18\xb4\x01 \x01(\v2\x18.conch.v1.StoppingHolderR\bstopping\"\xa2\x04\n" +
 	"\tCandidate\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -16826,7 +16858,9 @@ const file_conch_proto_rawDesc = "" +
 	"\bidentity\x18\v \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +
 	"overdue_ms\x18\f \x01(\x04R\toverdueMs\x12(\n" +
-	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x1a9\n" +
+	"\x0fdisconnected_ms\x18\xbe\x01 \x01(\x04R\x0edisconnectedMs\x12\x1d\n" +
+	"\tpreemptor\x18\xbf\x01 \x01(\x04R\tpreemptor\x12\x1c\n" +
+	"\ttenure_ms\x18\xc0\x01 \x01(\x04R\btenureMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x03\n" +
@@ -17518,7 +17552,7 @@ const file_conch_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x1a\n" +
 	"\bidentity\x18\a \x01(\tR\bidentity\x12\"\n" +
-	"\rsince_unix_ms\x18\b \x01(\x03R\vsinceUnixMs\"\xaa\x03\n" +
+	"\rsince_unix_ms\x18\b \x01(\x03R\vsinceUnixMs\"\xf1\x03\n" +
 	"\n" +
 	"AuditEvent\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
@@ -17541,7 +17575,9 @@ const file_conch_proto_rawDesc = "" +
 	"\x05token\x18\x0e \x01(\x04R\x05token\x12\x14\n" +
 	"\x05count\x18\x0f \x01(\x04R\x05count\x12\x16\n" +
 	"\x06reason\x18\x10 \x01(\tR\x06reason\x12\x18\n" +
-	"\aoutcome\x18\x11 \x01(\tR\aoutcome\"\x81\x01\n" +
+	"\aoutcome\x18\x11 \x01(\tR\aoutcome\x12\x1d\n" +
+	"\tsuccessor\x18\xbe\x01 \x01(\x04R\tsuccessor\x12&\n" +
+	"\x0esuccessor_host\x18\xbf\x01 \x01(\tR\rsuccessorHost\"\x81\x01\n" +
 	"\rAuditResponse\x12,\n" +
 	"\x06events\x18\x01 \x03(\v2\x14.conch.v1.AuditEventR\x06events\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12\x12\n" +

@@ -28,7 +28,7 @@
 //
 // Pre-emption happens only if a candidate asks for it. Such a candidate, a challenger, replaces a leader of strictly lower
 // requested priority (aging does not count) once the leader has led for its own minimum tenure: 0 to 30 days (default 0). The
-// old tenure ends as transferred. Among several challengers the highest
+// old tenure ends as transferred, from level 8 on with a note that tells it from a transfer. Among several challengers the highest
 // requested priority wins, and queue order breaks ties. A candidate that would be pre-empted at the moment of its grant is
 // skipped in favour of the challenger; a minimum tenure prevents that.
 //

@@ -47,6 +47,17 @@ func (e *Election) First() *locks.Claim { return e.lock.First() }
 // scheduled.
 func (e *Election) Preemption() (at sessions.Time, ok bool) { return e.preemptAt, e.heapIndex >= 0 }
 
+// Preemptor returns the candidate that would preempt the waiting candidate c after a transfer to c, or nil. That is the best challenger,
+// or else the current leader, provided that the leader campaigns again with the same terms.
+func (e *Election) Preemptor(c *Candidate) *Candidate {
+	for _, d := range []*Candidate{e.topChallenger(), e.leader} {
+		if d.canPreempt(c) {
+			return d
+		}
+	}
+	return nil
+}
+
 // topChallenger returns the best waiting candidate that asked for pre-emption, or nil.
 func (e *Election) topChallenger() *Candidate {
 	c, _ := e.preemptingCandidates.First()

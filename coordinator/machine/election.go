@@ -152,6 +152,8 @@ type WaitingCandidate struct {
 	*elections.Candidate
 	Position  int // 1 is next
 	Effective int // the priority including the bonus for waiting
+
+	Preemptor *elections.Candidate // see [elections.Election.Preemptor]; may be nil
 }
 
 // Election returns the named election with at most the given number of waiting candidates. ok is false if the election never had
@@ -187,7 +189,11 @@ func (g *grantTables) ElectionOf(rec store.Record, candidates int) (v ElectionVi
 		return v, true
 	}
 	g.elections.Candidates(v.Name, func(c *elections.Candidate) bool {
-		v.Standing = append(v.Standing, WaitingCandidate{c, len(v.Standing) + 1, c.Effective(g.now)})
+		w := WaitingCandidate{Candidate: c, Position: len(v.Standing) + 1, Effective: c.Effective(g.now)}
+		if e != nil {
+			w.Preemptor = e.Preemptor(c)
+		}
+		v.Standing = append(v.Standing, w)
 		return len(v.Standing) < candidates
 	})
 	return v, true

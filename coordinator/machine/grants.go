@@ -71,6 +71,8 @@ func (g *grantTables) nextStep() locks.Step {
 		Ceiling:   cachedTokenCeiling(g.level5LockRules, g.wallMillis),
 		Level5:    g.level5LockRules,
 		KeepsLost: g.keepsLostGrants,
+
+		NotesPreemption: g.recordsSuccession,
 	}
 }
 

@@ -57,6 +57,7 @@ const (
 	earlyNonceRules                             // a nonce from a clock that is ahead is remembered: see [usedNonces.rememberEarly]
 	lostGrantRules                              // a grant that its holder did not release keeps its place: see [locks.LostGrant]
 	minHoldTransferRules                        // an operator's transfer ends the minimum hold time
+	successionRules                             // the history marks a preemption, and the audit log names the candidate of a transfer
 
 	newestRules rulesNumber = iota
 )

@@ -46,6 +46,7 @@ type commandState struct {
 	lostHolderMayEndDelay bool   // Header.Losses of the current entry
 	level5LockRules       bool   // Header.LockRules of the current entry
 	keepsLostGrants       bool   // the current entry has at least lostGrantRules
+	recordsSuccession     bool   // the current entry has at least successionRules
 	operatorIdentity      string // the identity that sent the current command, if the command is audited and Header.RecordOperators is set
 	out                   Output
 	rowBuf                []byte  // reused to encode every row

@@ -135,7 +135,7 @@ func encodeAuditEvent(e *machine.AuditEvent) *api.AuditEvent {
 		Number: e.Number, Revision: e.Revision, TimeUnixMs: e.Millis,
 		Identity: e.Identity, Credential: e.Credential, Address: e.Address, Node: e.Node, By: e.By,
 		Action: string(e.Action), Kind: e.Kind.String(), Name: e.Name, Owner: e.Owner, Session: uint64(e.Session), Token: uint64(e.Token),
-		Count: e.Count, Reason: e.Reason, Outcome: string(e.Outcome),
+		Count: e.Count, Reason: e.Reason, Outcome: string(e.Outcome), Successor: uint64(e.Successor), SuccessorHost: e.SuccessorHost,
 	}
 }
 
@@ -201,6 +201,7 @@ func (l *eventLoop) logAudit(from *machine.Sender, events []machine.AuditEvent) 
 			{"identity", e.Identity}, {"credential", e.Credential}, {"client", e.Address}, {"by", e.By},
 			{"owner", e.Owner}, {"reason", e.Reason}, {"outcome", string(e.Outcome)},
 			{"session", uint64(e.Session)}, {"token", uint64(e.Token)}, {"count", e.Count},
+			{"successor", uint64(e.Successor)}, {"successor_host", e.SuccessorHost},
 		} {
 			if x.value != "" && x.value != uint64(0) {
 				fields = append(fields, x.field, x.value)

@@ -175,6 +175,9 @@ func (in *queryHandler) encodeCandidate(s machine.WaitingCandidate, see identity
 		Priority: int32(s.Priority), Effective: int32(s.Effective), Preempt: s.Preempt, SinceUnixMs: s.Queued, Labels: s.Labels.Map(),
 		Identity: see(in.sessionOwner("", s.ID)), DisconnectedMs: disconnectedMillis(in.machine(), s.ID.Session),
 	}
+	if s.Preemptor != nil {
+		a.Preemptor, a.TenureMs = uint64(s.Preemptor.ID.Session), millis(s.Tenure)
+	}
 	if s.Deadline != 0 {
 		a.DeadlineMs = in.millisUntil(s.Deadline)
 	}

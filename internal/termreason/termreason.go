@@ -9,6 +9,8 @@ const (
 	Stopped = "stopped"
 	// Removed is the reason of the term with which conch elections rm retires an election.
 	Removed = "removed by conch elections rm"
+	// Preempted is the reason that the cell itself records, from level 8 on, for a term that a preemption has ended.
+	Preempted = "preempted by a candidate of higher priority"
 
 	failedPrefix = "failed: "
 	maxBytes     = 256 // the cell's limit for any reason
