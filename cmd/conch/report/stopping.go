@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conch-lock/conch/sdk"
 )
@@ -81,17 +82,29 @@ type Intervention struct {
 	Outcome string
 	// ForceCommand is the shell command that skips the wait for the holder.
 	ForceCommand string
+	// MinHold is the rest of a minimum hold time that outlasts the wait for the holder, or 0. MinHoldCommand ends that time.
+	MinHold        time.Duration
+	MinHoldCommand string
 }
 
 // Intervention confirms an intervention, and says how long the former holder keeps its place.
 func (p *Printer) Intervention(i Intervention) error {
 	s := i.Stopping
-	if s == nil {
+	if s == nil && i.MinHold == 0 {
 		return p.Done(i.Text, i.Fields)
 	}
 	if p.JSON {
-		i.Fields["stopping"] = s
+		if s != nil {
+			i.Fields["stopping"] = s
+		}
+		if i.MinHold > 0 {
+			i.Fields["min_hold_ms"] = i.MinHold.Milliseconds()
+		}
 		return p.WriteJSON(i.Fields)
+	}
+	if i.MinHold > 0 {
+		return p.Line("%s\n%s in %s, when the minimum hold time ends\nto end that time: %s",
+			Escape(i.Text), Escape(i.Outcome), Duration(i.MinHold), i.MinHoldCommand)
 	}
 	lines := []string{Escape(i.Text), Escape(i.Outcome) + " " + whenStopped(*s)}
 	if s.DeadlineMillis > 0 {
