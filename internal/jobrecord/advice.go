@@ -49,7 +49,7 @@ func (s *Summary) Advise(now time.Time, running bool) (a Advice) {
 		a.Run = fmt.Sprintf("a run is in progress on %s: wait for its result", last.Host)
 	case isOverdue:
 		a.Run = "no machine has started the job in time: check that its scheduler is running and can reach the cluster"
-	case isFailing && last.Attempt < last.MaxAttempts && now.Before(last.End) && !s.Paused(now):
+	case s.MayRetry(now, running):
 		a.Run = fmt.Sprintf("that was attempt %d of %d, so a retry may still follow", last.Attempt, last.MaxAttempts)
 	}
 	return a

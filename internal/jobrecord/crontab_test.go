@@ -84,3 +84,19 @@ func TestOnlyStandbyWithWhollyDifferentCrontabIsForeign(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadHolderIsNotListedOnceAnotherReplicaHoldsTheLock(t *testing.T) {
+	dead, successor := crontabListing("dead", "dump", "crontab:1", 7), crontabListing("next", "dump", "crontab:1", 8)
+	r := &Record{notes: notes{IsInCrontab: true}}
+	replicas, c := FindReplicas([]*Listing{dead, successor}, r, "shop/web/dump", friday)
+	if len(replicas) != 1 || replicas[0].Host != "next" || replicas[0].Role != roleHolder {
+		t.Errorf("the replicas are %+v, want only the new holder", replicas)
+	}
+	if c.IsAlone {
+		t.Error("the new holder counts as alone, want the dead holder to have until the end of its listing to restart")
+	}
+	dead.HolderToken = 0 // A former holder that is alive lists the loss of its lock.
+	if replicas, _ := FindReplicas([]*Listing{dead, successor}, r, "shop/web/dump", friday); len(replicas) != 2 {
+		t.Errorf("the replicas are %+v, want the holder and the former holder", replicas)
+	}
+}

@@ -131,6 +131,10 @@ func findListed(listings []*Listing, job string, now time.Time) (replicas []Repl
 			hasLeft = hasLeft || isRecent(left, now)
 			continue
 		}
+		if l.HolderToken != 0 && l != holder { // A live replica would have listed the loss of its lock, so this replica is dead or cut off.
+			hasLeft = true
+			continue
+		}
 		line := l.Jobs[base]
 		since := time.UnixMilli(min(max(line.SinceMillis, 0), latestTime.UnixMilli())).UTC()
 		hash := clonePrefix(line.Hash, maxLineHashBytes)

@@ -83,7 +83,18 @@ func (s *Summary) IsRetrying(now time.Time, running bool) bool {
 
 // isRetryExpected reports whether another attempt should still follow a failed run. every is the job's shortest period.
 func (r *Run) isRetryExpected(pause *Pause, every time.Duration, now time.Time) bool {
-	return !r.isFinal(pause) && r.Attempt < r.MaxAttempts && now.Before(r.End) && now.Before(r.backoffEnd(every).Add(maxRetryLateness))
+	return r.hasRetries(pause, now) && now.Before(r.backoffEnd(every).Add(maxRetryLateness))
+}
+
+// hasRetries reports whether a failed run has a limit on its attempts, and a caller could still start the next attempt.
+func (r *Run) hasRetries(pause *Pause, now time.Time) bool {
+	return !r.isFinal(pause) && r.Attempt < r.MaxAttempts && now.Before(r.End)
+}
+
+// MayRetry reports whether the last run has failed, and has attempts left. A pause drops those attempts.
+func (s *Summary) MayRetry(now time.Time, running bool) bool {
+	last := s.Last()
+	return last != nil && last.failed(running) && last.hasRetries(s.Pause, now)
 }
 
 // backoffEnd returns from when another attempt may follow a failed run.
