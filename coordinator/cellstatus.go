@@ -126,6 +126,7 @@ func (s *cellServer) confirmLinearizableRead(ctx context.Context) error {
 // newJobIndex returns the index of the cell's periodic jobs, which metrics and warnings share.
 func (s *cellServer) newJobIndex() *jobindex.Index {
 	return jobindex.New(jobindex.Config{
+		Cell:    s.name,
 		Do:      func(ctx context.Context, f func()) bool { return s.loop.Do(ctx, func() { s.loop.RunRecovering(f) }) },
 		Machine: func() *machine.Machine { return s.cell.Machine() },
 		Clock:   func() (millis, movedMillis int64) { return s.cell.Clock() },

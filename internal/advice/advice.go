@@ -1,5 +1,5 @@
-// Package advice has the diagnosis and the advice that conch status and the web UI give for the warnings of a cell. Each of them adds
-// the facts, such as times and sizes, in its own format.
+// Package advice has the diagnosis and the advice that conch status and the web UI give for the warnings of a cell, and before a
+// transfer. Each of them adds the facts, such as times and sizes, in its own format.
 package advice
 
 import (
@@ -24,6 +24,7 @@ func (n Node) IsUp() bool { return n.Role != "unknown" }
 
 // Cell is what the responding node knows of its cell.
 type Cell struct {
+	Name                    string
 	Nodes                   []Node
 	HasLeader               bool
 	HasUnusableCertificates bool // some node cannot use its certificate files
@@ -60,21 +61,29 @@ func (c Cell) ForWarning(kind, name string, failureTolerance int) string {
 	case "node":
 		return c.describeTolerance(failureTolerance)
 	case "differs":
-		return "empty its data directory, start it, and run: " + shellcmd.Format("conch members replace %s", name)
+		return "empty its data directory and start it; unless it rejoins by itself, run: " +
+			shellcmd.Format("conch members replace %s", name)
 	case "disk":
 		return "writes fail when the disk is full"
 	case "memory":
 		return "the cluster rejects requests that add data"
 	case "quota":
-		return "delete data, or raise it with conch settings --quota SIZE"
+		return "delete data, or raise it with " + shellcmd.InCell(c.Name, "conch settings --quota SIZE")
 	case "clock":
 		return "the times that this node reports are wrong"
 	case "certificate":
 		return "run " + RenewCertificates
 	case "lost":
-		return "if it is retired, run " + shellcmd.Format("conch elections rm %s", name)
+		return RemoveElection(c.Name, name)
 	}
 	return ""
+}
+
+// RemoveElection returns the advice for an election without candidates. It says who can follow it, because the command campaigns, which
+// the roles operator and on-call do not allow.
+func RemoveElection(cell, name string) string {
+	command := shellcmd.InCell(cell, shellcmd.Format("conch elections rm %s", name))
+	return "if the election is retired, its team or an administrator can run " + command
 }
 
 func (c Cell) describeTolerance(nodes int) string {

@@ -15,12 +15,7 @@ func ShutOutReason(cell string, nodes ...string) string {
 		"run %s on a node's machine, or start the nodes with --insecure", cell, strings.Join(nodes, ", "), enableCommand(cell))
 }
 
-func enableCommand(cell string) string {
-	if cell == DefaultCell {
-		return "conch auth enable"
-	}
-	return shellcmd.Format("conch --cell=%s auth enable", cell)
-}
+func enableCommand(cell string) string { return shellcmd.InCell(cell, "conch auth enable") }
 
 // enforcesAuth reports whether the cell's leader enforces authentication. A follower may not have applied the current mode yet.
 func (c *Cell) enforcesAuth() bool {

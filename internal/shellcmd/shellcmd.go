@@ -47,6 +47,16 @@ func Format(template string, values ...string) string {
 	return strings.Join(inOrder, " ")
 }
 
+// InCell adds --cell to a conch command, unless the cell is the default cell. Without the flag, the command would act on an object of
+// the same name in another cell.
+func InCell(cell, command string) string {
+	if cell == "" || cell == "default" {
+		return command
+	}
+	program, args, _ := strings.Cut(command, " ")
+	return program + " --cell " + Quote(cell) + " " + args
+}
+
 // Quote returns s as one word of a shell. An ordinary name, path or address is unchanged. A word with invisible characters has
 // the form $'…', which a shell without that syntax reads as other harmless text.
 //

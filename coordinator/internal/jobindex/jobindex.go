@@ -58,6 +58,7 @@ func (j *Job) Problem(now time.Time) string {
 
 // Snapshot is the state of the jobs that one reader may see.
 type Snapshot struct {
+	Cell string
 	Jobs []Job     // in name order
 	Now  time.Time // the cluster's clock when the keys were listed
 
@@ -81,6 +82,7 @@ type Query struct {
 
 // Config connects an Index to its cell.
 type Config struct {
+	Cell string // the cell's name
 	// Do runs f on the cell's event loop, and waits for it. It returns false if the loop or ctx ends first.
 	Do func(ctx context.Context, f func()) bool
 	// Machine returns the replicated state. Clock returns the cluster's clock, and the sum of its corrections. Both are called
@@ -122,7 +124,7 @@ func (x *Index) Read(ctx context.Context, q Query) *Snapshot {
 	}
 	ok = ok && x.parseChanged(ctx, visible, scan.clock, q.ParseTime)
 	// A run is reported only after its lock was checked, so records that other readers parse from now on do not count.
-	s := &Snapshot{Now: scan.clock.Now, Truncated: scan.truncated, Unparsed: len(visible)}
+	s := &Snapshot{Cell: x.cfg.Cell, Now: scan.clock.Now, Truncated: scan.truncated, Unparsed: len(visible)}
 	parsed := slices.DeleteFunc(visible, func(e *entry) bool { return e.parsed.Load() == nil })
 	s.Unparsed -= len(parsed)
 	s.Stale = !ok || !x.markLost(ctx, parsed)

@@ -7,13 +7,14 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/coordinator/internal/failedterms"
+	"github.com/conch-lock/conch/internal/advice"
 	"github.com/conch-lock/conch/internal/shardplan"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // forFailingElections returns a warning for each election whose leaders keep failing. The shards of a group share one warning. After
 // MaxPerKind warnings, one more warning counts the remaining elections.
-func forFailingElections(r failedterms.Report, groups []ShardGroup) (list []Warning) {
+func forFailingElections(cell string, r failedterms.Report, groups []ShardGroup) (list []Warning) {
 	shardCounts := map[string]int{}
 	for _, g := range groups {
 		shardCounts[g.Name] = g.Shards
@@ -40,7 +41,7 @@ func forFailingElections(r failedterms.Report, groups []ShardGroup) (list []Warn
 		}
 	}
 	for _, s := range subjects {
-		list = append(list, forFailingElection(s.first, s.count))
+		list = append(list, forFailingElection(cell, s.first, s.count))
 	}
 	if omitted > 0 {
 		text := fmt.Sprintf("more elections keep failing (%d): see the metric conch_election_failing", omitted)
@@ -50,7 +51,7 @@ func forFailingElections(r failedterms.Report, groups []ShardGroup) (list []Warn
 }
 
 // forFailingElection returns the warning for an election, or for the first of count shards.
-func forFailingElection(e failedterms.Election, count int) Warning {
+func forFailingElection(cell string, e failedterms.Election, count int) Warning {
 	text := fmt.Sprintf("the work of election %s has failed %d times in a row", quoteIfNeeded(e.Name), e.Failures)
 	if count > 1 {
 		text = fmt.Sprintf("%d shards keep failing; %s", count, text)
@@ -59,13 +60,13 @@ func forFailingElection(e failedterms.Election, count int) Warning {
 		text += ", last on " + quoteIfNeeded(e.Host)
 	}
 	text += fmt.Sprintf(" (%s): see the leaders' logs, and %s", quoteIfUnprintable(e.Cause),
-		shellcmd.Format("conch elections history %s", e.Name))
+		shellcmd.InCell(cell, shellcmd.Format("conch elections history %s", e.Name)))
 	return Warning{Kind: "election", Name: e.Name, Host: e.Host, Since: e.Since, Text: text}
 }
 
 // forLeaderlessElection returns the warning for an election without a leader. If the election has no candidates, and the last
 // leader has not said why it resigned, the viewer composes the text.
-func forLeaderlessElection(e LeaderlessElection) Warning {
+func forLeaderlessElection(cell string, e LeaderlessElection) Warning {
 	w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
 	switch {
 	case e.Failure == failedterms.UnhealthyCause:
@@ -74,9 +75,8 @@ func forLeaderlessElection(e LeaderlessElection) Warning {
 		w.Text = "election " + quoteIfNeeded(e.Name) +
 			" has no leader: a candidate takes over when the last leader has stopped and any lock delay has ended"
 	case e.Failure != "":
-		w.Text = fmt.Sprintf("election %s has no leader and no candidates: its last leader failed (%s); "+
-			"start a candidate, or if the election is retired, run %s",
-			quoteIfNeeded(e.Name), quoteIfUnprintable(e.Failure), shellcmd.Format("conch elections rm %s", e.Name))
+		w.Text = fmt.Sprintf("election %s has no leader and no candidates: its last leader failed (%s); start a candidate, or %s",
+			quoteIfNeeded(e.Name), quoteIfUnprintable(e.Failure), advice.RemoveElection(cell, e.Name))
 	}
 	return w
 }

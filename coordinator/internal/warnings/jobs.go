@@ -35,16 +35,17 @@ func ForJobs(s *jobindex.Snapshot) (list []Warning) {
 	shown := candidates[:min(len(candidates), MaxPerKind)]
 	slices.SortFunc(shown, func(a, b candidate) int { return cmp.Compare(a.job.Name, b.job.Name) })
 	for _, c := range shown {
-		list = append(list, forJob(c.job, s.Now))
+		list = append(list, forJob(s.Cell, c.job, s.Now))
 	}
 	if omitted := len(candidates) - len(shown); omitted > 0 {
-		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have a problem (%d): see conch jobs ls --check", omitted)})
+		text := fmt.Sprintf("more jobs have a problem (%d): see %s", omitted, shellcmd.InCell(s.Cell, "conch jobs ls --check"))
+		list = append(list, Warning{Kind: "job", Text: text})
 	}
 	return list
 }
 
 // forJob returns the warning for a job that has a problem.
-func forJob(j *jobindex.Job, now time.Time) Warning {
+func forJob(cell string, j *jobindex.Job, now time.Time) Warning {
 	w, problem := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD")}, j.Problem(now)
 	switch {
 	case j.Invalid != nil:
@@ -65,7 +66,7 @@ func forJob(j *jobindex.Job, now time.Time) Warning {
 	if j.Summary != nil {
 		subject = j.Coverage.WithPosition(subject)
 	}
-	w.Text = fmt.Sprintf("job %s %s: see %s", subject, problem, hint)
+	w.Text = fmt.Sprintf("job %s %s: see %s", subject, problem, shellcmd.InCell(cell, hint))
 	return w
 }
 

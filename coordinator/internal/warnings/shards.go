@@ -26,7 +26,7 @@ type OwnerlessShard struct {
 }
 
 // forShardGroups returns one warning for each group in which a shard lacks an owner, up to MaxPerKind.
-func forShardGroups(groups []ShardGroup, nowMillis int64) (list []Warning) {
+func forShardGroups(cell string, groups []ShardGroup, nowMillis int64) (list []Warning) {
 	for _, g := range groups {
 		var overdue []OwnerlessShard
 		for _, s := range g.Ownerless {
@@ -42,7 +42,7 @@ func forShardGroups(groups []ShardGroup, nowMillis int64) (list []Warning) {
 		if len(overdue) > 1 {
 			text = fmt.Sprintf("%d of %d shards have no owner, such as %s", len(overdue), g.Shards, quoteIfNeeded(first))
 		}
-		text += ": see the workers' logs, and " + shellcmd.Format("conch elections ls %s", g.Name+"/")
+		text += ": see the workers' logs, and " + shellcmd.InCell(cell, shellcmd.Format("conch elections ls %s", g.Name+"/"))
 		list = append(list, Warning{Kind: "lost", Name: first, Since: overdue[0].Since, Text: text})
 	}
 	return list

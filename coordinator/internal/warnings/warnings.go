@@ -115,7 +115,7 @@ type State struct {
 
 // Find returns the warnings for a cell, the most important first.
 func Find(s State) []Warning {
-	list := ForNodes(s.Status, s.NowMillis)
+	cell, list := s.Status.GetCell(), ForNodes(s.Status, s.NowMillis)
 	for _, p := range s.Problems {
 		list = append(list, Warning{Kind: p.GetWhat(), Name: p.GetName(), Cell: p.GetCell(), Text: p.GetText()})
 	}
@@ -132,7 +132,7 @@ func Find(s State) []Warning {
 			})
 		}
 	}
-	disconnected := forDisconnectedHolders(s.Status.GetCell(), s.DisconnectedHolders, s.NowMillis)
+	disconnected := forDisconnectedHolders(cell, s.DisconnectedHolders, s.NowMillis)
 	list = append(list, disconnected...)
 	for _, h := range s.SilentHolders {
 		if slices.ContainsFunc(disconnected, func(w Warning) bool { return w.Session == h.Session }) {
@@ -148,13 +148,13 @@ func Find(s State) []Warning {
 			Waiting:  h.Waiting,
 		})
 	}
-	list = append(list, forShardGroups(s.ShardGroups, s.NowMillis)...)
+	list = append(list, forShardGroups(cell, s.ShardGroups, s.NowMillis)...)
 	for _, e := range s.Elections {
-		list = append(list, forLeaderlessElection(e))
+		list = append(list, forLeaderlessElection(cell, e))
 	}
 	list = append(list, forCertificates(s.Status, s.CAs, s.NowMillis)...)
-	return slices.Concat(list, forFailingElections(s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
-		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), forDenials(s.Status.GetCell(), s.Denials), s.Jobs)
+	return slices.Concat(list, forFailingElections(cell, s.FailedTerms, s.ShardGroups), forTopology(s.Status), forPlainText(s.Status),
+		forUnmonitoredElections(s.ElectionCount, s.FailedTerms), forDenials(cell, s.Denials), s.Jobs)
 }
 
 // appendOnce appends w unless the list has a warning with the same key. Several holders can share a lock, and a node can share

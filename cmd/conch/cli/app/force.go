@@ -1,8 +1,6 @@
 package app
 
 import (
-	"strings"
-
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -19,10 +17,4 @@ func AddForceFlag(c *cobra.Command, force *bool) {
 
 // InSelectedCell adds --cell to a suggested conch command, unless the default cell is selected. A token or session ID may exist in
 // another cell too.
-func InSelectedCell(a *App, command string) string {
-	if a.Global.Cell == DefaultCell {
-		return command
-	}
-	program, args, _ := strings.Cut(command, " ")
-	return program + " --cell " + shellcmd.Quote(a.Global.Cell) + " " + args
-}
+func InSelectedCell(a *App, command string) string { return shellcmd.InCell(a.Global.Cell, command) }
