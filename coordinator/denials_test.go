@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,48 +30,66 @@ func submitRights(t *testing.T, s *Server, by string, changes ...rbac.Change) {
 	}
 }
 
-func TestEveryNodeWarnsAboutIdentityThatKeepsBeingDenied(t *testing.T) {
+func TestWarningAboutDeniedIdentityReachesItsTeamAndEndsWithItsCause(t *testing.T) {
 	testnet.RunVirtual(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		leader := c.nodes[c.waitForLeader()]
 		atNewestLevel(t, leader)
-		identities := slices.Concat(withIdentity("root", "admin"), withIdentity("app", ""), withIdentity("team", ""))
-		submitRights(t, leader, rbac.Anonymous, append(identities, rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})...)
+		changes := withIdentity("root", "admin")
+		for _, identity := range []string{"a/app", "a/notify", "b/notify"} {
+			changes = append(changes, withIdentity(identity, "")...)
+			changes = append(changes, rbac.Change{Item: &rbac.Grant{To: identity, Role: "client", Within: rbac.Under(identity[:1])}})
+		}
+		submitRights(t, leader, rbac.Anonymous, append(changes, rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})...)
 		time.Sleep(time.Second) // The followers end their streams when they apply the change.
 		connect := func(node int, identity string) *testClient {
 			return sendHelloWith(t, dialDRPC(t, c.addressOf(node)), &api.Hello{Credential: tokenOf(identity).Reveal()})
 		}
-		warningsAt := func(node int, identity string) (texts []string) {
-			status := connect(node, identity).mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}})
-			for _, w := range status.GetStatus().GetJobWarnings() {
-				texts = append(texts, w.GetText())
+		checkWarnings := func(when string, node int, viewer string, want int) {
+			t.Helper()
+			status := connect(node, viewer).mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}})
+			got := status.GetStatus().GetJobWarnings()
+			if len(got) != want {
+				t.Fatalf("%s, %s gets the warnings %v from node %d, want %d", when, viewer, got, node, want)
 			}
-			return texts
-		}
-		for range 4 { // A restart loop: each attempt has a connection of its own.
-			if got := warningsAt(1, "root"); len(got) > 0 {
-				t.Fatalf("the warnings are %q in the first minute, want none", got)
+			for _, w := range got {
+				const start, end = "the identity a/app keeps being denied the election shop/primary", "2 minutes after the last denial"
+				if !strings.HasPrefix(w.GetText(), start) || !strings.HasSuffix(w.GetText(), end) {
+					t.Errorf("%s, the warning is %q, want %q at its start and %q at its end", when, w.GetText(), start, end)
+				}
 			}
-			app := connect(0, "app")
-			campaign := &api.CampaignRequest{Session: 1, Sequence: 1, Name: "shop/primary"}
-			e := app.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: campaign}}).GetError()
-			checkRejection(t, "the campaign", e, api.Code_PERMISSION_DENIED, "app may not")
-			_ = app.conn.Close()
-			time.Sleep(25 * time.Second)
 		}
-		const want = "the identity app keeps being denied the election shop/primary"
+		attempt := func(times int) {
+			for range times { // A restart loop: each attempt has a connection of its own.
+				app := connect(0, "a/app")
+				campaign := &api.CampaignRequest{Session: 1, Sequence: 1, Name: "shop/primary"}
+				e := app.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: campaign}}).GetError()
+				checkRejection(t, "the campaign", e, api.Code_PERMISSION_DENIED, "a/app may not")
+				_ = app.conn.Close()
+				time.Sleep(25 * time.Second)
+			}
+		}
+		change := func(x rbac.Change) {
+			submitRights(t, leader, "root", x)
+			time.Sleep(10 * time.Second)
+		}
+
+		attempt(3)
+		checkWarnings("in the first minute", 1, "root", 0)
+		attempt(1)
 		for node := range c.nodes {
-			if got := warningsAt(node, "root"); len(got) != 1 || !strings.HasPrefix(got[0], want) {
-				t.Errorf("the warnings of node %d are %q, want only %q", node, got, want)
-			}
+			checkWarnings("after a minute", node, "root", 1)
 		}
-		if got := warningsAt(1, "team"); len(got) > 0 {
-			t.Errorf("an identity that may not see the election gets the warnings %q, want none", got)
-		}
-		submitRights(t, leader, "root", rbac.Change{Item: &rbac.Grant{To: "app", Role: "client"}})
-		time.Sleep(10 * time.Second)
-		if got := warningsAt(1, "root"); len(got) > 0 {
-			t.Errorf("the warnings are %q after the grant, want none", got)
-		}
+		checkWarnings("after a minute", 1, "a/notify", 1)
+		checkWarnings("after a minute", 1, "b/notify", 0)
+		grant := &rbac.Grant{To: "a/app", Role: "client", Within: rbac.Under("shop")}
+		change(rbac.Change{Item: grant})
+		checkWarnings("after the grant", 1, "root", 0)
+
+		change(rbac.Change{Item: grant, Remove: true})
+		attempt(4)
+		checkWarnings("without the grant", 1, "root", 1)
+		change(rbac.Change{Item: &rbac.Identity{Name: "a/app"}, Remove: true})
+		checkWarnings("after the identity's removal", 1, "root", 0)
 	})
 }

@@ -16,8 +16,10 @@ import (
 )
 
 const (
-	// minDuration is the time that must lie between the first and the last denial of a name. A mistyped command is denied only once.
-	minDuration = time.Minute
+	// A name must be denied in minAttempts attempts, over at least minDuration. A person may repeat a mistyped command once.
+	minAttempts, minDuration = 3, time.Minute
+	// The denials within attemptTime count as one attempt, because a command can send several requests.
+	attemptTime = 10 * time.Second
 	// A denial is reported for twice the longest time between two attempts, within these limits. The upper limit covers a daily job.
 	minReported, maxReported = 2 * time.Minute, 25 * time.Hour
 
@@ -29,7 +31,7 @@ const (
 	minReplacedAge          = 10 * time.Minute
 )
 
-// Denial says that an identity has been denied a name for at least a minute.
+// Denial says that an identity has been denied a name again and again.
 type Denial struct {
 	Identity string
 	Host     string // the client's address in the latest request
@@ -37,6 +39,8 @@ type Denial struct {
 	Kind  rbac.Kind
 	Name  string
 	Since int64 // Unix milliseconds
+	// EndsAfter is how long after its latest occurrence the denial is reported. It is 0 if a node of version 1.8 has reported it.
+	EndsAfter time.Duration
 }
 
 // Tracker follows the denied requests of one node. Its zero value is ready for use.
@@ -46,13 +50,14 @@ type Tracker struct {
 
 type entry struct {
 	Denial
-	last, longestGap int64 // milliseconds
-	isAllowed        func() bool
+	last, lastAttempt int64 // the times of the latest denial, and of the first denial of the latest attempt, in milliseconds
+	attempts          int
+	isResolved        func() bool
 }
 
 // Note records that an authenticated identity lacks a permission. It ignores all permissions but those to campaign, to acquire a lock and
-// to write a job's record. isAllowed reports whether the client has since been given the permission.
-func (t *Tracker) Note(identity, host string, need rbac.Need, now int64, isAllowed func() bool) {
+// to write a job's record. isResolved reports whether the client has since got the permission, or has been removed.
+func (t *Tracker) Note(identity, host string, need rbac.Need, now int64, isResolved func() bool) {
 	kind, name, ok := subjectOf(need)
 	if !ok || identity == rbac.Anonymous || !t.makeRoom(identity, now) {
 		return
@@ -68,10 +73,16 @@ func (t *Tracker) Note(identity, host string, need rbac.Need, now int64, isAllow
 	}
 	if i < 0 {
 		i = len(list)
-		list = append(list, &entry{Denial: Denial{Identity: identity, Kind: kind, Name: strings.Clone(name), Since: now}, last: now})
+		first := Denial{Identity: identity, Kind: kind, Name: strings.Clone(name), Since: now, EndsAfter: minReported}
+		list = append(list, &entry{Denial: first, last: now, lastAttempt: now, attempts: 1})
 	}
 	e := list[i]
-	e.Host, e.last, e.longestGap, e.isAllowed = host, now, max(e.longestGap, now-e.last), isAllowed
+	if now-e.lastAttempt >= attemptTime.Milliseconds() {
+		e.lastAttempt, e.attempts = now, e.attempts+1
+	}
+	gap := time.Duration(now-e.last) * time.Millisecond
+	e.Host, e.last, e.isResolved = host, now, isResolved
+	e.EndsAfter = min(max(e.EndsAfter, (2*gap).Round(time.Minute)), maxReported)
 	t.byIdentity[identity] = list
 }
 
@@ -106,11 +117,11 @@ func (t *Tracker) makeRoom(identity string, now int64) bool {
 	return true
 }
 
-// Lasting returns the oldest lasting denial of each identity, for up to MaxReported identities. It forgets those that have been allowed.
+// Lasting returns the oldest lasting denial of each identity, for up to MaxReported identities. It forgets those that are resolved.
 func (t *Tracker) Lasting(now int64) (found []Denial) {
 	for _, identity := range slices.Sorted(maps.Keys(t.byIdentity)) {
 		list := slices.DeleteFunc(t.byIdentity[identity], func(e *entry) bool {
-			return now-e.last > maxReported.Milliseconds() || (e.isLasting(now) && e.isAllowed())
+			return now-e.last > maxReported.Milliseconds() || (e.isLasting(now) && e.isResolved())
 		})
 		t.byIdentity[identity] = list
 		if len(list) == 0 {
@@ -124,7 +135,7 @@ func (t *Tracker) Lasting(now int64) (found []Denial) {
 }
 
 func (e *entry) isLasting(now int64) bool {
-	return e.last-e.Since >= minDuration.Milliseconds() && now-e.last <= max(2*e.longestGap, minReported.Milliseconds())
+	return e.attempts >= minAttempts && e.last-e.Since >= minDuration.Milliseconds() && now-e.last <= e.EndsAfter.Milliseconds()
 }
 
 // Merge keeps the oldest denial of each identity, and of those the MaxReported oldest. It reorders the list.

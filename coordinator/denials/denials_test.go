@@ -26,15 +26,16 @@ func TestDenialIsReportedWhileItRepeats(t *testing.T) {
 		want           string // the reported name
 	}{
 		{"one mistake", "app", campaign("primary"), []time.Duration{0}, 90 * s, ""},
+		{"a mistake that is repeated once", "app", campaign("primary"), []time.Duration{0, s, m, m + s}, 90 * s, ""},
 		{"less than a minute", "app", campaign("primary"), []time.Duration{0, 30 * s, 59 * s}, 90 * s, ""},
 		{"a minute", "app", campaign("primary"), []time.Duration{0, 30 * s, m}, 90 * s, "primary"},
 		{"the client has stopped", "app", campaign("primary"), []time.Duration{0, 30 * s, m}, 4 * m, ""},
-		{"a restart loop with a long backoff", "app", campaign("primary"), []time.Duration{0, 5 * m}, 11 * m, "primary"},
-		{"a daily job", "app", record, []time.Duration{0, 24 * h, 24*h + s}, 48 * h, "backup"},
-		{"a daily job that was removed", "app", record, []time.Duration{0, 24 * h}, 50 * h, ""},
-		{"two mistakes in a week", "app", record, []time.Duration{0, 100 * h}, 100 * h, ""},
-		{"an ordinary key", "app", key, []time.Duration{0, m}, m, ""},
-		{"no credential", rbac.Anonymous, campaign("primary"), []time.Duration{0, m}, m, ""},
+		{"a restart loop with a long backoff", "app", campaign("primary"), []time.Duration{0, 5 * m, 10 * m}, 16 * m, "primary"},
+		{"a daily job", "app", record, []time.Duration{0, 24 * h, 48 * h}, 72 * h, "backup"},
+		{"a daily job that was removed", "app", record, []time.Duration{0, 24 * h, 48 * h}, 74 * h, ""},
+		{"three mistakes in a week", "app", record, []time.Duration{0, 50 * h, 100 * h}, 100 * h, ""},
+		{"an ordinary key", "app", key, []time.Duration{0, 30 * s, m}, m, ""},
+		{"no credential", rbac.Anonymous, campaign("primary"), []time.Duration{0, 30 * s, m}, m, ""},
 	} {
 		var tracker Tracker
 		for _, at := range c.denied {
@@ -46,6 +47,20 @@ func TestDenialIsReportedWhileItRepeats(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: the reported name is %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestDenialEndsAtTheTimeThatItNames(t *testing.T) {
+	for _, interval := range []time.Duration{30 * time.Second, 100 * time.Second, time.Hour, 24 * time.Hour} {
+		var tracker Tracker
+		for i := range int64(3) {
+			tracker.Note("app", "", campaign("primary"), i*interval.Milliseconds(), never)
+		}
+		last := 2 * interval.Milliseconds()
+		end := last + tracker.Lasting(last)[0].EndsAfter.Milliseconds()
+		if before, after := len(tracker.Lasting(end)), len(tracker.Lasting(end+1)); before != 1 || after != 0 {
+			t.Errorf("with attempts every %v, there are %d denials at the end and %d after it, want 1 and 0", interval, before, after)
 		}
 	}
 }
@@ -63,7 +78,7 @@ func TestFloodOfDenialsIsBoundedAndHidesNoEarlierOne(t *testing.T) {
 	if len(list) != MaxReported {
 		t.Fatalf("there are %d lasting denials, want %d", len(list), MaxReported)
 	}
-	if want := (Denial{Identity: "app", Kind: rbac.Elections, Name: "primary"}); list[0] != want {
+	if want := (Denial{Identity: "app", Kind: rbac.Elections, Name: "primary", EndsAfter: minReported}); list[0] != want {
 		t.Errorf("the first lasting denial is %v, want %v", list[0], want)
 	}
 	if identities, names := len(tracker.byIdentity), len(tracker.byIdentity["app"]); identities != maxIdentities || names != maxNames {

@@ -52,6 +52,9 @@ func (x *denialExchange) tick(now time.Duration) {
 		b = record.AppendString(record.AppendString(b, d.Identity), d.Host)
 		b = record.AppendUint(record.AppendString(append(b, byte(d.Kind)), d.Name), uint64(d.Since))
 	}
+	for _, d := range own { // Version 1.8 neither sends nor reads this part.
+		b = record.AppendUint(b, uint64(d.EndsAfter.Milliseconds()))
+	}
 	for _, m := range x.group.Status().Members {
 		if m.ID != x.self {
 			x.group.Send(m.ID, b)
@@ -65,6 +68,9 @@ func (x *denialExchange) handleMessage(from raftnode.NodeID, r *record.Reader) {
 		list = append(list, denials.Denial{
 			Identity: r.String(), Host: r.String(), Kind: rbac.Kind(r.Byte()), Name: r.String(), Since: int64(r.Uint()),
 		})
+	}
+	for i := 0; i < len(list) && r.Len() > 0; i++ {
+		list[i].EndsAfter = time.Duration(r.Uint()) * time.Millisecond
 	}
 	if _, isKnown := x.reports[from]; isKnown && r.Err() == nil {
 		x.byNode[from] = denialReport{list, x.now()}

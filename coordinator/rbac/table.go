@@ -152,6 +152,25 @@ func (t *Table) forEachGrant(identity string, f func(g *Grant)) {
 	to(identity)
 }
 
+// HasOwnGrant reports whether a grant names the identity itself, and not only a path above it.
+func (t *Table) HasOwnGrant(identity string) (found bool) {
+	t.forEachGrant(identity, func(g *Grant) { found = found || g.To == identity })
+	return found
+}
+
+// IsInTeamOf reports whether an identity belongs to a viewer's team: the viewer may observe the identity's sessions, the lock with the
+// identity's name, or all locks that the identity may acquire.
+func (t *Table) IsInTeamOf(viewer *Permissions, identity string) bool {
+	var locks []Rule
+	for _, r := range t.grantedRules(identity) {
+		if r.Kind == Locks && r.Verbs&Acquire != 0 {
+			locks = append(locks, Rule{Locks, Observe, r.Names})
+		}
+	}
+	name := Exactly(identity)
+	return viewer.May(Need{Sessions, Observe, name}) || viewer.May(Need{Locks, Observe, name}) || (len(locks) > 0 && viewer.Covers(locks))
+}
+
 // Credential returns the credential with the ID, even if it is expired or revoked, or nil.
 func (t *Table) Credential(id string) *Credential {
 	c, _ := get[*Credential](t, KeyCredential+id)

@@ -15,9 +15,22 @@ func forDenials(cell string, found []denials.Denial) (list []Warning) {
 		if d.Kind == rbac.Elections {
 			what = "election"
 		}
-		list = append(list, Warning{Kind: "denied", Name: d.Identity, Host: d.Host, Since: d.Since, Text: fmt.Sprintf(
-			"the identity %s keeps being denied the %s %s: correct the name or the client's credential, or grant what %s suggests",
-			quoteIfNeeded(d.Identity), what, quoteIfNeeded(d.Name), shellcmd.Format("conch --cell=%s auth report", cell))})
+		text := fmt.Sprintf("the identity %s keeps being denied the %s %s: correct the name or the client's credential, "+
+			"or ask an administrator to grant what %s suggests; this warning ends with that grant, with the identity's removal, or %s",
+			quoteIfNeeded(d.Identity), what, quoteIfNeeded(d.Name), shellcmd.Format("conch --cell=%s auth report", cell), describeEnd(d))
+		list = append(list, Warning{Kind: "denied", Name: d.Identity, Host: d.Host, Since: d.Since, Text: text})
 	}
 	return list
+}
+
+// describeEnd says when the warning about a client that has stopped trying ends.
+func describeEnd(d denials.Denial) string {
+	switch minutes := int(d.EndsAfter.Minutes()); {
+	case minutes == 0:
+		return "at most 25 hours after the last denial"
+	case minutes < 120:
+		return fmt.Sprintf("%d minutes after the last denial", minutes)
+	default:
+		return fmt.Sprintf("about %d hours after the last denial", (minutes+30)/60)
+	}
 }
