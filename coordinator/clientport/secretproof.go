@@ -3,6 +3,7 @@ package clientport
 import (
 	"crypto/ed25519"
 	"crypto/tls"
+	"crypto/x509"
 
 	"github.com/conch-lock/conch/internal/clusterurl"
 )
@@ -21,13 +22,17 @@ const (
 func (c *Conn) SecretProof() SecretProof { return c.secretProof }
 
 // checkSecretProof inspects a complete handshake, in which package tls has verified that the client has the private key of its first
-// certificate. Nothing else in that certificate counts.
+// certificate. That key must be the proof key, or be signed by it, as the key of the next secret is during a rotation.
 func checkSecretProof(state tls.ConnectionState, key ed25519.PublicKey) SecretProof {
 	switch {
 	case state.NegotiatedProtocol != clusterurl.SecretProtocol:
 		return ProofAbsent
-	case len(key) > 0 && len(state.PeerCertificates) > 0 && key.Equal(state.PeerCertificates[0].PublicKey):
+	case len(key) > 0 && len(state.PeerCertificates) > 0 && isEndorsedBy(state.PeerCertificates[0], key):
 		return ProofValid
 	}
 	return ProofInvalid
+}
+
+func isEndorsedBy(c *x509.Certificate, key ed25519.PublicKey) bool {
+	return key.Equal(c.PublicKey) || ed25519.Verify(key, c.RawTBSCertificate, c.Signature)
 }

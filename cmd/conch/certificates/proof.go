@@ -1,6 +1,7 @@
 package certificates
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -33,14 +34,16 @@ var errProofNotRequested = errors.New("the node does not accept the cluster secr
 	"set CONCH_URL to a URL from conch access, or run the command on the node without --endpoints")
 
 // ProofConfig returns the TLS configuration of a client that proves the current secret. The client trusts only the nodes that have
-// this secret, and fails instead of continuing without an identity.
+// this secret, and fails instead of continuing without an identity. If the secret has a previous one, that secret's key signs the
+// certificate, so that the nodes which have not been restarted with the new secret accept the proof too. As for a node's certificate, the
+// newer secret never signs for the older one.
 func (s *Secret) ProofConfig() (*tls.Config, error) {
 	cfg, err := clusterurl.TLS(s.ClusterKey())
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1)} // The certificate only carries the public key.
-	der, err := x509.CreateCertificate(rand.Reader, template, template, s.ProofKey(), s.current.proofKey)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)} // Only the public key and the signature count.
+	der, err := x509.CreateCertificate(rand.Reader, template, template, s.ProofKey(), cmp.Or(s.older, s.current).proofKey)
 	if err != nil {
 		return nil, err
 	}

@@ -97,6 +97,22 @@ func TestOnlyCurrentClusterSecretIsAccepted(t *testing.T) {
 	}
 }
 
+// During the second rolling restart of a rotation, the file already has the new secret, while some nodes still run with the old one.
+func TestSecretFileIsCredentialAtNodeThatAwaitsItsSecondRestart(t *testing.T) {
+	t.Parallel()
+	n, old, next := secureNode{newForegroundNodes(t)}, certificates.NewSecret(), certificates.NewSecret()
+	n.start("join", "a", "n1", old+" next="+next, "127.0.0.2")
+	n.awaitHealthy("a", 1)
+	must(t, os.Symlink(binary, filepath.Join(n.dir, "conch")))
+	must(t, os.WriteFile(filepath.Join(n.dir, "a", "secret"), []byte(next+" previous="+old), 0o600))
+
+	n.expectRemote(withSecretFile, "conch auth whoami -o json", 0, `"identity":"admin"`)
+	n.expect(asNodeOwner, "conch auth report", 0, "")
+	for _, secret := range []string{next, next + " previous=" + certificates.NewSecret()} {
+		n.awaitRemoteFailure("CONCH_SECRET="+secret, "conch auth grant ls", "not this node's current secret")
+	}
+}
+
 func TestNoOtherCertificatePassesAsProofOfClusterSecret(t *testing.T) {
 	t.Parallel()
 	n := secureNode{newForegroundNodes(t)}
