@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/apierror"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/coordinator/service"
 	"github.com/conch-lock/conch/internal/accesstoken"
@@ -45,13 +47,23 @@ func (s *cellServer) installGate() func(service.Caller) *api.Error {
 	if s.cfg.exposure == ExposureOpen {
 		return nil
 	}
-	s.auth.UseGate(authn.Gate{
-		Reason: health.ShutOutReason(s.name, s.cfg.Name), AdmitsOwnMachine: s.cfg.exposure == ExposureOwnMachine,
-	})
+	s.auth.UseGate(authn.Gate{Reason: s.shutOutReason, AdmitsOwnMachine: s.cfg.exposure == ExposureOwnMachine})
 	return func(c service.Caller) *api.Error {
 		caller, _ := c.(*authn.Caller)
 		return s.auth.CheckGate(caller)
 	}
+}
+
+// shutOutReason says why the gate is closed. It blames the cell's settings only if the node knows them, and will not change them itself.
+func (s *cellServer) shutOutReason() string {
+	state := s.nodeState()
+	if state.Healthy() && s.cfg.exposure == ExposureSocket && s.auth.Table().Open(s.auth.Now()) {
+		state = peers.Starting // bootstrapAuth is about to enable authentication.
+	}
+	if !state.Healthy() {
+		return fmt.Sprintf("node %s does not serve cell %s yet (%s): use another node, or wait until it is ready", s.cfg.Name, s.name, state)
+	}
+	return health.ShutOutReason(s.name, s.cfg.Name)
 }
 
 // gateError is the reason why a node that shuts out clients is not ready. Every client may read it.
@@ -62,7 +74,7 @@ func (e gateError) Error() string { return string(e) }
 // checkGateOpen returns an error if the cell shuts out other machines on this node.
 func (s *cellServer) checkGateOpen() error {
 	if s.auth.GateClosed() {
-		return gateError(health.ShutOutReason(s.name, s.cfg.Name))
+		return gateError(s.shutOutReason())
 	}
 	return nil
 }

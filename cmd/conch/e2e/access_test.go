@@ -147,7 +147,9 @@ func TestSuggestedCommandsStayInSelectedCell(t *testing.T) {
 	n.expect(asNodeOwner, n.adviceFor(administrator, "x/a"), 0, "has the role")
 	n.expect(reader, "conch kv put y/key value", 0, "")
 
-	refusal := n.expect(asNodeOwner, "conch access x/a --cell far --role client --hosts a.example", 1, "")
+	refusal := n.expect(asNodeOwner, "conch access x/a --cell far --role client --hosts a.example --no-key", 1, "")
+	n.expect(asNodeOwner, suggestedAccess.FindStringSubmatch(refusal)[1], 0, "conch://:conch_")
+	refusal = n.expect(asNodeOwner, "conch access x/a --cell far --role operator --hosts a.example", 1, "")
 	n.expect(asNodeOwner, suggestedAccess.FindStringSubmatch(refusal)[1], 0, "@a.example/far")
 	n.newURL("--cell", "far", "x/b", "--role", "reader")
 	_, grant, _ := strings.Cut(n.expect(asNodeOwner, "conch access x/b --cell far --role admin", 1, ""), "all its credentials, run ")

@@ -138,7 +138,16 @@ func TestOneSecretAndOneURLLastThroughGrowthReplacementAndRestore(t *testing.T) 
 
 	killB, killC := f.start("join", "b", "n2", secret, hosts...), f.start("join", "c", "n3", secret, hosts...)
 	f.awaitHealthy("b", 3)
+	report := f.on("b", "auth", "report")
+	if !strings.Contains(report, "other/x") {
+		t.Errorf("the report on another node is %q, want the denial of other/x", report)
+	}
+	f.on("b", "members", "ok-to-stop", "n2")
+	if after := f.on("b", "auth", "report"); after != report {
+		t.Errorf("after a stop check on a node, the report is %q, want no new denial since %q", after, report)
+	}
 	killC()
+	f.on("b", "auth", "report")
 	killD := f.start("join", "d", "n3", secret, hosts[0], hosts[1], "127.0.0.5")
 	f.awaitHealthy("d", 3)
 

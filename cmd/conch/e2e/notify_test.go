@@ -90,7 +90,7 @@ func TestNotifyRecipeSendsEachChangeOnce(t *testing.T) {
 	pass("in the next pass", many[20:]...)
 }
 
-func TestNotifySendsAllMessagesAlthoughItCannotRecordThem(t *testing.T) {
+func TestNotifyFailsInsteadOfSendingMessagesThatItCannotRecord(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
@@ -98,7 +98,9 @@ func TestNotifySendsAllMessagesAlthoughItCannotRecordThem(t *testing.T) {
 	r.wantExit(r.startShell(`conch auth quota set notified/ --key-bytes 8 || exit 9
 conch once a --cron @yearly -- false
 conch once b --cron @yearly -- false
-conch jobs notify -- cat >sent && exit 8
+conch jobs notify -- cat >sent 2>errors && exit 8
+test ! -s sent && grep 'job "b" was not sent, because it cannot be recorded' errors || exit 7
+conch auth quota rm notified/ && conch jobs notify -- cat >sent || exit 6
 grep 'job a failed' sent && grep 'job b failed' sent`), 0)
 }
 

@@ -14,8 +14,8 @@ const gateRetryMillis = 1000
 // Gate shuts out clients while a cell does not enforce authentication. It always admits the Unix socket in the data directory, a
 // client that proves the cluster secret, and the node's own work. The zero value admits every client.
 type Gate struct {
-	// Reason is the message for a client that is shut out. If it is empty, the gate admits every client.
-	Reason string
+	// Reason returns the message for a client that is shut out. Any goroutine may call it. If it is nil, the gate admits every client.
+	Reason func() string
 	// AdmitsOwnMachine also admits TCP connections from this machine, except for requests that show that a proxy forwarded them.
 	AdmitsOwnMachine bool
 }
@@ -24,7 +24,9 @@ type Gate struct {
 func (a *Authenticator) UseGate(g Gate) { a.gate = g }
 
 // GateClosed reports whether the cell shuts out other machines now.
-func (a *Authenticator) GateClosed() bool { return a.gate.Reason != "" && !a.Table().Mode().Enforced() }
+func (a *Authenticator) GateClosed() bool {
+	return a.gate.Reason != nil && !a.Table().Mode().Enforced()
+}
 
 // CheckGate returns a retryable error if the cell shuts out a caller, whatever credential the caller presents. It does not block.
 func (a *Authenticator) CheckGate(c *Caller) *api.Error {
@@ -34,7 +36,7 @@ func (a *Authenticator) CheckGate(c *Caller) *api.Error {
 	if c != nil && (c.current().internalIdentity != "" || c.ControlsNode() || (a.gate.AdmitsOwnMachine && c.local.onOwnMachine())) {
 		return nil
 	}
-	e := apierror.Unavailable("%s", a.gate.Reason)
+	e := apierror.Unavailable("%s", a.gate.Reason())
 	e.RetryAfterMs = gateRetryMillis
 	return e
 }

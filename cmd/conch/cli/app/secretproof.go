@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/internal/secretfile"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // UseSecretAsCredential makes an administrative command prove the cluster secret, if the command has explicit endpoints, the secret in
@@ -17,10 +18,29 @@ func UseSecretAsCredential(a *App, cmd *cobra.Command) {
 	g := &a.Global
 	text, _ := a.Getenv(SecretVariable)
 	hasSecret := text != "" || secretFileFromEnvironment(a) != ""
-	hasCredential := g.token != "" || g.Cert != "" || a.credentialFile() != ""
 	// While an open cluster is being secured, a node's environment has the secret, although other nodes have no TLS yet.
 	wantsPlainText := g.Insecure && g.CACert == "" && g.URL() == nil
-	g.provesSecret = IsFlagSet(cmd, "endpoints") && hasSecret && !hasCredential && !wantsPlainText
+	g.provesSecret = IsFlagSet(cmd, "endpoints") && hasSecret && !hasCredential(a) && !wantsPlainText
+}
+
+func hasCredential(a *App) bool {
+	return a.Global.token != "" || a.Global.Cert != "" || a.credentialFile() != ""
+}
+
+// ConfigForOtherNodes is ClientConfig for an administrative command that asks each node. A command that is the administrator only through
+// the local node's Unix socket proves that node's cluster secret to the others.
+func ConfigForOtherNodes(a *App) (sdk.Config, error) {
+	cfg, err := a.ClientConfig()
+	if err != nil || hasCredential(a) || a.Global.clusterKey == "" || LocalSocketDir(a) == "" {
+		return cfg, err
+	}
+	secret, _ := LocalClusterSecret(a) // Without the secret, the other nodes' denial asks for a URL.
+	if secret == nil {
+		return cfg, nil
+	}
+	proof, err := secret.ProofConfig()
+	cfg.GetTLS = func() *tls.Config { return proof }
+	return cfg, err
 }
 
 // ProvesSecret reports whether the command's credential is the cluster secret.

@@ -139,10 +139,14 @@ func (r *accessRequest) lifetimeFlag() string {
 }
 
 func (r *accessRequest) urlFlags() string {
-	if len(r.hosts) == 0 {
-		return r.lifetimeFlag()
+	flags := r.lifetimeFlag()
+	if len(r.hosts) > 0 {
+		flags += " --hosts " + shellcmd.Quote(strings.Join(r.hosts, ","))
 	}
-	return r.lifetimeFlag() + " --hosts " + shellcmd.Quote(strings.Join(r.hosts, ","))
+	if r.noKey {
+		flags += " --no-key"
+	}
+	return flags
 }
 
 // describeRoles names the roles of grants.

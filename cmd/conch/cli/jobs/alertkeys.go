@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -20,7 +21,7 @@ import (
 // The keys start with PREFIXnotified/SENDER, and continue with:
 //
 //	;commands          a JSON list with the commandSlot of each slot
-//	/NAME, ;N/NAME     the state in the latest message of slot 0, or of slot N, about the job NAME
+//	/NAME, ;N/NAME     the state in the latest message of slot 0, or of slot N, about the job NAME; empty before the first message
 //	;N;details/NAME    the rest of that sentAlert, as JSON
 //	;N;warnings/ID     the sentAlert of a warning of conch status, as JSON
 //	;N;unsent/KEY      the sentAlert of a message for which the command was started, and has not succeeded
@@ -72,8 +73,11 @@ type alertKeys struct {
 	slot    int
 	// isRepeat is set if the same run has already started a pass with the same command line.
 	isRepeat bool
-	// writeErr is the first failure of a write. It keeps no message from being sent, but ends the writes, which would each take a timeout.
+	// writeErr is the first write that has failed without a rejection, as in an outage. It keeps no message from being sent, but ends the
+	// writes, which would each take a timeout.
 	writeErr error
+	// stateErr is the first rejection of the state of a message that was sent.
+	stateErr error
 	// optionalErr is the latest rejection of a key other than a state by a role or a quota.
 	optionalErr error
 }
@@ -183,6 +187,29 @@ func (k *alertKeys) readUnsent(ctx context.Context) (map[string]uint64, error) {
 	return attempts, k.tolerateRejection(err)
 }
 
+// checkWritable fails if the client's role does not allow it to record messages. Its transaction changes nothing.
+func (k *alertKeys) checkWritable(ctx context.Context) error {
+	_, err := k.client.Txn(ctx, sdk.Txn{Else: []sdk.Op{sdk.DeleteOp(sdk.Prefix(k.statePrefix()), false)}})
+	if errors.Is(err, sdk.ErrPermissionDenied) {
+		return fmt.Errorf("no message was sent, because the keys that record messages cannot be written: %w", err)
+	}
+	k.writeErr = cmp.Or(k.writeErr, err)
+	return nil
+}
+
+// reserveState creates the key for the state of a job that has none. It returns the rejection by a quota, if there is one.
+func (k *alertKeys) reserveState(ctx context.Context, name string) error {
+	if k.writeErr != nil {
+		return nil
+	}
+	err := k.applyToState(ctx, sdk.PutOp(k.statePrefix()+name, nil))
+	if isRejection(err) {
+		return err
+	}
+	k.writeErr = err
+	return nil
+}
+
 // markUnsent records an attempt to send a message. It returns false if a role or a quota has rejected the key. The key holds the message's
 // record, so its acceptance also shows that the record of a warning will fit.
 func (k *alertKeys) markUnsent(ctx context.Context, m alertChange) (isAllowed bool) {
@@ -227,12 +254,16 @@ func (k *alertKeys) readEach(ctx context.Context, prefix string, visit func(name
 	return nil
 }
 
-// write stores the record of a change, or deletes that record if it has no State. A failure is in writeErr.
+// write stores the record of a change, or deletes that record if it has no State. A failure is in writeErr or stateErr.
 func (k *alertKeys) write(ctx context.Context, change alertChange) {
 	switch key := k.warningsPrefix() + change.name; {
 	case k.writeErr != nil:
 	case !change.isStatusWarning:
-		k.writeErr = k.writeJobAlert(ctx, change.name, change.record)
+		if err := k.writeJobAlert(ctx, change.name, change.record); isRejection(err) {
+			k.stateErr = cmp.Or(k.stateErr, err)
+		} else {
+			k.writeErr = err
+		}
 	case change.record.State == "":
 		k.writeOptional(ctx, sdk.DeleteOp(sdk.One(key), false))
 	default:
@@ -240,8 +271,7 @@ func (k *alertKeys) write(ctx context.Context, change alertChange) {
 	}
 }
 
-// writeJobAlert implements write for a job. After a rejection, it stores the state alone, if necessary in place of all optional keys,
-// because every pass would repeat an alert without a stored state.
+// writeJobAlert implements write for a job. After a rejection, it stores the state alone.
 func (k *alertKeys) writeJobAlert(ctx context.Context, name string, alert sentAlert) error {
 	stateKey, detailsKey := k.statePrefix()+name, k.detailsPrefix()+name
 	ops := []sdk.Op{sdk.DeleteOp(sdk.One(stateKey), false), sdk.DeleteOp(sdk.One(detailsKey), false)}
@@ -251,11 +281,18 @@ func (k *alertKeys) writeJobAlert(ctx context.Context, name string, alert sentAl
 	err := k.apply(ctx, ops...)
 	if isRejection(err) {
 		k.optionalErr = err
-		err = k.apply(ctx, ops[0])
+		err = k.applyToState(ctx, ops[0])
 	}
+	return err
+}
+
+// applyToState changes the key of a state, if necessary in place of all optional keys.
+func (k *alertKeys) applyToState(ctx context.Context, op sdk.Op) error {
+	err := k.apply(ctx, op)
 	if errors.Is(err, sdk.ErrLimitReached) { // A quota does not count the deletions of the same transaction.
+		k.optionalErr = err
 		if k.apply(ctx, sdk.DeleteOp(sdk.Prefix(k.optionalPrefix()), false)) == nil {
-			err = k.apply(ctx, ops[0])
+			err = k.apply(ctx, op)
 		}
 	}
 	return err

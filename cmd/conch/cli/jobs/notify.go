@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os/exec"
@@ -45,7 +46,8 @@ the other messages and then fails, and the next pass repeats the message.
 Run this command as a job, so that only one machine sends. A job may run it several times with different
 command lines, and each CMD gets all messages. Outside a job, only the first CMD gets a message. The
 command needs permission to read and write the keys under PREFIXnotified/, which record what was sent.
-Without PREFIX, an identity that is limited to a path keeps these keys under that path.`,
+Without PREFIX, an identity that is limited to a path keeps these keys under that path. If a role or a
+quota rejects the record of a job's message, the pass fails without sending that message.`,
 		Example: `  conch jobs notify -- sh -c 'mail -s "Conch job $CONCH_JOB: $CONCH_JOB_STATE" ops@example.com'
   conch jobs notify team-a/ -- ./send-to-chat`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -124,6 +126,9 @@ func (n *notifier) prepare(ctx context.Context, c *sdk.Client) (err error) {
 	if err := n.keys.takeSlot(ctx, n.ownSlot()); err != nil {
 		return err
 	}
+	if err := n.keys.checkWritable(ctx); err != nil { // The pass must fail before the first job does.
+		return err
+	}
 	n.unsent, err = n.keys.readUnsent(ctx)
 	return err
 }
@@ -198,7 +203,7 @@ func (n *notifier) selectMessages() []alertChange {
 	return messages
 }
 
-// applyChanges sends the messages, and updates the keys. If the cluster rejects the keys, the other messages are still sent.
+// applyChanges sends the messages, and updates the keys. After a failure, the other messages are still sent.
 func (n *notifier) applyChanges(ctx context.Context) error {
 	var sendErr error
 	for _, m := range n.selectMessages() {
@@ -226,14 +231,19 @@ func (n *notifier) applyChanges(ctx context.Context) error {
 		n.a.NotifyAlways("reminders, cluster warnings and a second command need permission and quota for more keys under %s: %s",
 			app.Quote(n.scope.prefix+notifiedPath), report.Escape(n.keys.optionalErr.Error()))
 	}
-	return cmp.Or(sendErr, n.keys.writeErr)
+	return cmp.Or(sendErr, n.keys.writeErr, n.keys.stateErr)
 }
 
-// deliver records a message after sending it, so a crash may repeat a message, but loses none. It skips a new warning for which no key can
-// be written, because every pass would repeat that warning.
+// deliver records a message after sending it, so a crash may repeat a message, but loses none. It sends no message whose record a role or a
+// quota rejects, because every pass would repeat that message. That is an error only for a job, because the keys of warnings are optional.
 func (n *notifier) deliver(ctx context.Context, m alertChange) error {
+	if !m.isStatusWarning && !m.isRecorded {
+		if err := n.keys.reserveState(ctx, m.name); err != nil {
+			return fmt.Errorf("the message about job %s was not sent, because it cannot be recorded: %w", app.Quote(m.name), err)
+		}
+	}
 	isMarked := n.keys.markUnsent(ctx, m)
-	if !isMarked && m.isStatusWarning && !m.isRecorded {
+	if !isMarked && m.isStatusWarning && (!m.isRecorded || errors.Is(n.keys.optionalErr, sdk.ErrPermissionDenied)) {
 		return nil
 	}
 	if err := n.send(ctx, m); err != nil {
