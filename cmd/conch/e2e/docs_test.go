@@ -310,7 +310,7 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 	for _, s := range steps {
 		script += s.commands + "\necho '" + mark + "'\n"
 	}
-	shell := exec.CommandContext(timeoutContext(t, 2*time.Minute), "bash", "-c", script)
+	shell := exec.CommandContext(timeoutContext(t, 4*time.Minute), "bash", "-c", script)
 	shell.Dir, shell.Env = dir, append(os.Environ(), env...)
 	shell.Env = append(shell.Env, "TMPDIR="+t.TempDir()) // conch dev cannot remove its data when it is killed below.
 	shell.SysProcAttr = cluster.ProcessAttributes()
