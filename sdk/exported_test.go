@@ -36,7 +36,7 @@ func TestExportedNamesMatchCheckedInList(t *testing.T) {
 	}
 	for _, name := range want {
 		if !slices.Contains(got, name) {
-			t.Errorf("%s is in %s, but is not exported: list it in docs/upgrading.md, and run this test with -update", name, file)
+			t.Errorf("%s is in %s, but is not exported: list it in CHANGELOG.md, and run this test with -update", name, file)
 		}
 	}
 }

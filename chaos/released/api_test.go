@@ -26,7 +26,7 @@ func isPublic(dir string) bool {
 }
 
 // TestGoAPIIsCompatibleWithNewestRelease checks that every name which the guides of the newest release show keeps its signature, and
-// that the upgrade guide lists every other name that has changed, moved or gone.
+// that the changelog lists every other name that has changed, moved or gone.
 func TestGoAPIIsCompatibleWithNewestRelease(t *testing.T) {
 	t.Parallel()
 	tool := buildAPICompare(t)

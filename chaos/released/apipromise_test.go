@@ -12,13 +12,13 @@ import (
 	"github.com/conch-lock/conch/testkit/docexamples"
 )
 
-// movedNamesHeading begins the section of docs/upgrading.md whose table has the changed names in its first column.
-const movedNamesHeading = "### Moved Go names"
+// movedNamesHeading begins the section of the changelog's newest version whose table has the changed names in its first column.
+const movedNamesHeading = "#### Moved Go names"
 
 // apiPromise decides which incompatible changes of the Go API are allowed.
 type apiPromise struct {
 	shown  string   // the Go code in the guides of the release
-	listed []string // the names in the upgrade guide; "Code…" stands for all names that begin with Code
+	listed []string // the names in the changelog; "Code…" stands for all names that begin with Code
 }
 
 // apiChange is the subject of a line from apicompare. member is the name of a field or method, and is empty for any other name.
@@ -43,7 +43,7 @@ func (p apiPromise) violation(line string) string {
 	case p.isShown(c):
 		return "a guide of the release shows the name"
 	case !p.isListed(c):
-		return "docs/upgrading.md does not list the name under " + movedNamesHeading
+		return "CHANGELOG.md does not list the name for the newest version under " + movedNamesHeading
 	}
 	return ""
 }
@@ -102,15 +102,17 @@ func codeInGuides(t *testing.T, root string) string {
 // guidePattern matches the pages that may teach the Go API. It leaves out the changelog and the pages for contributors.
 var guidePattern = regexp.MustCompile(`^(README\.md|docs/[^/]+|(sdk|conchtest|examples)/.*)$`)
 
-// movedNames returns the names in the first column of the upgrade guide's table. In a cell that begins with "Methods of", the first
+// movedNames returns the names in the first column of the newest version's table. In a cell that begins with "Methods of", the first
 // name is the type of the others.
 func movedNames(t *testing.T, root string) (names []string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "docs", "upgrading.md"))
+	text, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n"+movedNamesHeading+"\n")
+	_, newest, _ := strings.Cut(string(text), "\n## ")
+	newest, _, _ = strings.Cut(newest, "\n## ") // The table of an earlier version allows no further change.
+	_, section, _ := strings.Cut(newest, "\n"+movedNamesHeading+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	for line := range strings.Lines(section) {
 		row, isRow := strings.CutPrefix(line, "| ")
@@ -142,9 +144,9 @@ func TestAPIChangeIsAllowedOnlyIfListedAndNotShown(t *testing.T) {
 		"m/sdk: WithTTL: removed":                     "a guide",
 		"m/sdk: (*Client).Do: removed":                "a guide",
 		"m/sdk: Config.Endpoints: removed":            "a guide",
-		"m/sdk: (*Client).Status: removed":            "docs/upgrading.md",
-		"m/sdk: (*Session).Hash: removed":             "docs/upgrading.md",
-		"m/sdk: Hash: removed":                        "docs/upgrading.md",
+		"m/sdk: (*Client).Status: removed":            "CHANGELOG.md",
+		"m/sdk: (*Session).Hash: removed":             "CHANGELOG.md",
+		"m/sdk: Hash: removed":                        "CHANGELOG.md",
 		"sdk/once: package removed":                   "only single names",
 	} {
 		if got := p.violation(change); (got == "") != (want == "") || !strings.HasPrefix(got, want) {
