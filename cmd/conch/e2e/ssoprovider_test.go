@@ -41,7 +41,7 @@ func startRealProvider(ctx context.Context, t *testing.T, webUI string) *realPro
 	t.Helper()
 	dir := t.TempDir()
 	install := exec.CommandContext(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit",
-		"--no-fund", "oidc-provider@9.16.1")
+		"--no-fund", "oidc-provider@9.18.0")
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("npm install failed: %v\n%s", err, out)
 	}
