@@ -97,7 +97,7 @@ func (p *UI) addElection(f *frame, t *tab) {
 	v, _ := c.m.Election(locks.Name(name), t.request.Rows)
 	for _, s := range v.Standing {
 		r := c.waiterRow(t, s.Claim)
-		r.Value, r.Priority = valueText(s.Value), s.Priority
+		r.Value, r.Priority, r.preemptionRow = valueText(s.Value), s.Priority, c.preemptionRow(s.Candidate, s.Preemptor)
 		queue.add(claimKey(s.Claim), r)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -159,5 +161,23 @@ func TestLockViewNamesOnlyOtherLocksThatViewerMaySee(t *testing.T) {
 		if got := p.objects["lock"].(lockDetails).FirstWaiter.OtherLocks; !slices.Equal(got, c.waiter) {
 			t.Errorf("the other locks of the first waiter in the header are %q, want %q", got, c.waiter)
 		}
+	}
+}
+
+func TestWarningAboutNodeEndsInTheFrameInWhichTheNodeServes(t *testing.T) {
+	s := newPageHarness(t)
+	hasWarning := func() bool {
+		return slices.ContainsFunc(s.nextFrame(Request{View: "overview"}).tables["look"].rows, func(row any) bool {
+			return row.(warnings.Warning).Kind == "node"
+		})
+	}
+	if !hasWarning() {
+		t.Fatal("the overview has no warning about the node that is down, want one")
+	}
+	status := s.cfg.Status(false)
+	status.Nodes[1] = &api.NodeStatus{Name: "n2", Healthy: true, Role: "follower", State: "serving"}
+	s.cfg.Status = func(bool) *api.StatusResponse { return status }
+	if hasWarning() {
+		t.Error("the overview warns about a node that serves, want no warning")
 	}
 }

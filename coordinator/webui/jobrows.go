@@ -39,7 +39,8 @@ type jobRow struct {
 	Skipped int    `json:"skipped,omitempty"` // see [jobrecord.Summary.CountPaused]
 
 	NextAttempt int64    `json:"retry,omitempty"`
-	Advice      []string `json:"advice,omitempty"` // the texts of [jobrecord.Advice]
+	MayRetry    bool     `json:"mayRetry,omitempty"` // see [jobrecord.Summary.MayRetry]
+	Advice      []string `json:"advice,omitempty"`   // the texts of [jobrecord.Advice]
 	ShouldStop  bool     `json:"shouldStop,omitempty"`
 	IsDeserted  bool     `json:"deserted,omitempty"` // the job has had listed replicas, and all of them are gone
 }
@@ -109,6 +110,7 @@ func newJobRow(j jobindex.Job, now time.Time, periods periodCounts) jobRow {
 	row.Advice = []string{advice.StartReplica, advice.StartStandby, advice.AllowJobs, advice.AlignReplicas, advice.Run}
 	row.Advice = slices.DeleteFunc(row.Advice, func(text string) bool { return text == "" })
 	row.ShouldStop, row.IsDeserted = advice.ShouldStop, j.Coverage.IsEmpty && jobrecord.WasListed(&j.Record)
+	row.MayRetry = j.MayRetry(now, j.Running)
 	if at, ok := j.NextAttempt(now, j.Running); ok {
 		row.NextAttempt = at.UnixMilli()
 	}

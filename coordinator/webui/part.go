@@ -8,6 +8,8 @@ type Part struct {
 	Locks, Elections, Sessions Among
 	// MaySeeJob reports whether the viewer may read a job's record. If it is nil, no job is visible.
 	MaySeeJob func(name string) bool
+	// IsOwnTeam reports whether an identity belongs to the viewer's team. If it is nil, none does.
+	IsOwnTeam func(identity string) bool
 }
 
 // showsJob reports whether the viewer may see a job. A nil Part shows all jobs.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/conch-lock/conch/api"
@@ -12,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/rbac"
 	"github.com/conch-lock/conch/elections"
+	"github.com/conch-lock/conch/internal/advice"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -147,8 +149,6 @@ type holderRow struct {
 	Permits      uint32    `json:"permits,omitempty"`
 	HandleExpiry int64     `json:"expires,omitempty"` // set only if the holder is a lock handle
 	MaxHoldUntil int64     `json:"until,omitempty"`   // end of the maximum hold time
-	TTL          int64     `json:"ttl"`               // the TTL of the holder's session in milliseconds
-	Delay        int64     `json:"delay,omitempty"`   // lock delay in milliseconds
 	OtherLocks   []string  `json:"with,omitempty"`    // the claim's other locks, which are released together with this lock
 	MayBreak     bool      `json:"may"`               // the viewer may break the lock
 	Cached       bool      `json:"kept,omitempty"`    // the holder may cache the lock between uses
@@ -157,6 +157,7 @@ type holderRow struct {
 
 	Identity string `json:"identity,omitempty"` // the identity that opened the session
 	contact
+	lossRow
 }
 
 // waitRow is a pending claim that a lock's holder is waiting for.
@@ -205,8 +206,9 @@ type waiterRow struct {
 	OtherLocks []string `json:"with,omitempty"` // the claim's other locks; see tab.otherLocks
 	Any        bool     `json:"any,omitempty"`  // any one of the locks satisfies the claim
 
-	Value    string `json:"value,omitempty"` // this field and the next are set only for an election
+	Value    string `json:"value,omitempty"` // this field and the following are set only for an election
 	Priority int    `json:"priority,omitempty"`
+	preemptionRow
 }
 
 // sessionOwner returns the identity that opened a claim's session, or "" if the viewer may not see the session.
@@ -226,14 +228,11 @@ func (c *catalog) holderRow(h *locks.Claim, item locks.Item) holderRow {
 		Labels:  allLabels(c.labelsOf(h)),
 		Permits: item.Permits,
 		contact: c.contactOf(h.ID.Session),
-		Delay:   int64(h.Delay / sessions.Millisecond),
+		lossRow: c.lossRow(h),
 		Cached:  h.IsCached(),
 		Value:   valueText(h.Value),
 	}
 	r.HandleExpiry = c.handleExpiry(h)
-	if s := c.m.Sessions().Get(h.ID.Session); s != nil {
-		r.TTL = int64(s.TTL / sessions.Millisecond)
-	}
 	if h.Deadline != 0 {
 		r.MaxHoldUntil = c.wallMillis(h.Deadline)
 	}
@@ -277,6 +276,7 @@ type electionRow struct {
 
 	Stopping *stoppingRow `json:"stopping,omitempty"` // the former leader, if it keeps its place
 	contact               // of the leader
+	lossRow               // of the leader
 	delayRow
 }
 
@@ -287,6 +287,23 @@ type candidate struct {
 	Priority int         `json:"priority,omitempty"`
 	IsAside  bool        `json:"aside,omitempty"` // as in waiterRow
 	contact
+	preemptionRow
+}
+
+// preemptionRow says how a preemption would undo a transfer to a candidate. It is zero if none would.
+type preemptionRow struct {
+	Warning   string `json:"preemption,omitempty"`
+	IsSkipped bool   `json:"skipped,omitempty"` // the candidate would not lead at all
+}
+
+func (c *catalog) preemptionRow(chosen, preemptor *elections.Candidate) preemptionRow {
+	if preemptor == nil {
+		return preemptionRow{}
+	}
+	p := advice.Preemption{IsLeader: preemptor.Granted(), Tenure: time.Duration(chosen.Tenure/sessions.Millisecond) * time.Millisecond}
+	p.Chosen, p.Preemptor = advice.NameCandidates(
+		uint64(chosen.ID.Session), c.labelsOf(chosen.Claim).Map(), uint64(preemptor.ID.Session), c.labelsOf(preemptor.Claim).Map())
+	return preemptionRow{p.Warning(), p.SkipsChosen()}
 }
 
 // maxCandidates is how many waiting candidates a list shows for each election.
@@ -307,7 +324,7 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	if l := v.Record.Leader; l != nil {
 		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
 			jsonID(v.Record.Token), l.Since, valueText(l.Value)
-		r.contact = c.contactOf(l.Claim.Session)
+		r.contact, r.lossRow = c.contactOf(l.Claim.Session), c.lossRow(c.m.Elections().Find(l.Claim).Claim)
 	} else {
 		r.Stopping = c.longestStopping(c.lostLeaders(name))
 		r.LeaderLost = c.hasLostLeader(&v.Record)
@@ -316,12 +333,15 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 			r.delayRow = c.delayRow(v.Record.Delayed, v.Record.Surplus, v.Record.Token)
 		}
 		if heir := c.m.Elections().Find(v.Record.Heir); heir != nil && !heir.IsAside() {
-			r.Successor = jsonID(v.Record.Heir.Session)
+			if e := c.m.Elections().Get(v.Name); e != nil && !c.preemptionRow(heir, e.Preemptor(heir)).IsSkipped {
+				r.Successor = jsonID(heir.ID.Session)
+			}
 		}
 	}
 	for _, s := range v.Standing {
 		r.Candidates = append(r.Candidates, candidate{
 			jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, s.IsAside(), c.contactOf(s.ID.Session),
+			c.preemptionRow(s.Candidate, s.Preemptor),
 		})
 	}
 	return r, true
@@ -354,6 +374,8 @@ type claimRow struct {
 	Since int64  `json:"since"`
 	Token jsonID `json:"token,omitempty"`
 
+	MinHoldUntil int64 `json:"minUntil,omitempty"` // as in lossRow
+
 	key string // identifies the row among the session's claims
 }
 
@@ -381,7 +403,7 @@ func (c *catalog) claimsOf(session sessions.ID, limit int) (list []claimRow) {
 	add := func(claim *locks.Claim, yes, no string, name locks.Name) {
 		h := claimRow{Verb: no, Name: string(name), Since: claim.Queued, key: claimKey(claim) + "/" + string(name)}
 		if claim.Granted() {
-			h.Verb, h.Since, h.Token = yes, claim.Since, jsonID(claim.Token)
+			h.Verb, h.Since, h.Token, h.MinHoldUntil = yes, claim.Since, jsonID(claim.Token), c.minHoldUntil(claim)
 		}
 		list = append(list, h)
 	}

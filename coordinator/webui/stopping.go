@@ -9,8 +9,28 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// firstStoppingLevel is the feature level from which a holder that loses its grant keeps its place until it has stopped.
-const firstStoppingLevel = 7
+// lossRow says how long a holder or leader would keep its place if it lost its grant now.
+type lossRow struct {
+	StopDeadline int64 `json:"stopBy,omitempty"`   // when the wait for the holder's confirmation would end
+	Delay        int64 `json:"delay,omitempty"`    // the lock delay that would follow, in milliseconds
+	MinHoldUntil int64 `json:"minUntil,omitempty"` // the end of the minimum hold time, unless that has passed
+}
+
+func (c *catalog) lossRow(h *locks.Claim) lossRow {
+	r := lossRow{Delay: int64(h.Delay / sessions.Millisecond), MinHoldUntil: c.minHoldUntil(h)}
+	if s := c.m.Sessions().Get(h.ID.Session); s != nil {
+		r.StopDeadline = c.wallMillis(min(s.Deadline, cmp.Or(h.Hold.Ends(), s.Deadline)))
+	}
+	return r
+}
+
+// minHoldUntil returns when the minimum hold time of a grant ends, or 0 if none remains.
+func (c *catalog) minHoldUntil(h *locks.Claim) int64 {
+	if h.Hold == nil || h.Hold.Began+h.Hold.Min <= c.m.Now() {
+		return 0
+	}
+	return c.wallMillis(h.Hold.Began + h.Hold.Min)
+}
 
 // delayRow says why a lock or election stays unavailable after its last holder has gone.
 type delayRow struct {

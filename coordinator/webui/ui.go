@@ -88,10 +88,9 @@ type UI struct {
 	loopSlot     chan struct{} // has an element while a tab has work on the event loop
 
 	// The cell's event loop owns the following fields.
-	catalog         *catalog // nil if it has had no users for idleCatalogTTL
-	listRefs        map[listRef]int
-	cachedWarnings  *table
-	warningsUpdated time.Time
+	catalog        *catalog // nil if it has had no users for idleCatalogTTL
+	listRefs       map[listRef]int
+	cachedWarnings *warningCache
 }
 
 // New returns the web UI of a cell.
@@ -136,8 +135,7 @@ type tab struct {
 	permissionsUnchanged func() bool            // reports whether the viewer's permissions are the same as when the stream opened
 	clientState          clientState
 
-	cachedWarnings     *table // used only if the viewer's permissions are restricted
-	warningsUpdated    time.Time
+	cachedWarnings     *warningCache // used only if the viewer's permissions are restricted
 	jobs               jobsState
 	recentLocks        *table // free locks that were held recently
 	recentLocksUpdated time.Time

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
@@ -40,11 +41,12 @@ type cellSummary struct {
 	Sessions          int      `json:"sessions"` // -1 if the viewer may not see sessions
 	Bytes             uint64   `json:"bytes"`    // size of the state, rounded up to 0.1 MiB
 	Quota             uint64   `json:"quota"`
-	Loading           bool     `json:"reading,omitempty"`    // the lists are not complete yet
-	CompactedRevision jsonID   `json:"kept,omitempty"`       // start of the retained history; set only in the cluster view
-	Restricted        bool     `json:"part,omitempty"`       // only the objects that the viewer may see are shown
-	LocksOmitted      bool     `json:"omitted,omitempty"`    // the lists lack some locks without waiters
-	AwaitsStop        bool     `json:"awaitsStop,omitempty"` // an intervention waits for the holder to stop
+	Loading           bool     `json:"reading,omitempty"` // the lists are not complete yet
+	CompactedRevision jsonID   `json:"kept,omitempty"`    // start of the retained history; set only in the cluster view
+	Restricted        bool     `json:"part,omitempty"`    // only the objects that the viewer may see are shown
+	LocksOmitted      bool     `json:"omitted,omitempty"` // the lists lack some locks without waiters
+
+	TransferKeepsMinHold bool `json:"keepsMinHold,omitempty"` // see [machine.MinHoldTransferLevel]
 
 	HiddenViews []string `json:"hidden,omitempty"` // the views that the viewer may not open
 	// These fields say whether the viewer may run the commands that empty views suggest, and save a backup.
@@ -192,12 +194,12 @@ func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]
 		ExposedAddress: s.GetExposed(),
 		SessionsHidden: t.sessionsHidden,
 		LocksOmitted:   c.locks.overflowed,
-		AwaitsStop:     c.m.Level() >= firstStoppingLevel,
 		HiddenViews:    t.hiddenViews,
 		MayTryLocks:    t.mayPerform(AcquireLock, "hello") && t.mayPerform(AcquireLock, "report"),
 		MayTryKeys:     t.mayPerform(WriteKey, "config/limit"),
 		MaySave:        t.mayPerform(SaveBackup, ""),
 	}
+	f.TransferKeepsMinHold = c.m.Level() < machine.MinHoldTransferLevel
 	f.FailureTolerance, f.QuorumLoss = warnings.FailureTolerance(s), adviceCell(s).QuorumLoss()
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {

@@ -80,15 +80,27 @@ func jobWarnings(s *jobindex.Snapshot) []warnings.Warning {
 	return append(warnings.ForUnmonitoredJobs(s), warnings.ForJobs(s)...)
 }
 
+// warningCache is a table of warnings, which is valid for warningInterval. The page completes a node's warning from the table of nodes,
+// so the cache is also invalid as soon as the state of a node changes.
+type warningCache struct {
+	table      *table
+	updated    time.Time
+	nodeStates []string
+}
+
 // warningTable returns the overview's table of warnings. Tabs without restricted permissions share one cached table.
 func (p *UI) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 	restricted := t.request.visiblePart != nil
-	cached, updated := &p.cachedWarnings, &p.warningsUpdated
+	cached := &p.cachedWarnings
 	if restricted {
-		cached, updated = &t.cachedWarnings, &t.warningsUpdated
+		cached = &t.cachedWarnings
 	}
-	if *cached != nil && time.Since(*updated) < warningInterval {
-		return *cached
+	var nodeStates []string
+	for _, n := range s.GetNodes() {
+		nodeStates = append(nodeStates, n.GetState())
+	}
+	if c := *cached; c != nil && time.Since(c.updated) < warningInterval && slices.Equal(c.nodeStates, nodeStates) {
+		return c.table
 	}
 	state := p.warningState(t.request.visiblePart, s, now)
 	state.Jobs = t.jobs.warnings
@@ -101,13 +113,13 @@ func (p *UI) warningTable(t *tab, s *api.StatusResponse, now int64) *table {
 		result.add(w.Key(), w)
 	}
 	result.total = len(result.keys)
-	*cached, *updated = result, time.Now()
+	*cached = &warningCache{result, time.Now(), nodeStates}
 	return result
 }
 
 // adviceCell returns the part of a status on which the advice depends.
 func adviceCell(s *api.StatusResponse) advice.Cell {
-	c := advice.Cell{HasLeader: s.GetLeader() != ""}
+	c := advice.Cell{Name: s.GetCell(), HasLeader: s.GetLeader() != ""}
 	for _, n := range s.GetNodes() {
 		c.Nodes = append(c.Nodes, adviceNode(n))
 		for _, d := range n.GetDamage() {
@@ -213,7 +225,7 @@ func (c *catalog) silentHolder(s *sessions.Session) (h warnings.SilentHolder, ok
 	}, true
 }
 
-// visibleDenials returns the lasting denials of the names that the viewer may see.
+// visibleDenials returns the lasting denials of the names that the viewer may see, and those of the viewer's team.
 func (p *UI) visibleDenials(part *Part) []denials.Denial {
 	if p.cfg.Denials == nil {
 		return nil
@@ -223,6 +235,6 @@ func (p *UI) visibleDenials(part *Part) []denials.Denial {
 		if d.Kind == rbac.Elections {
 			filter = part.nameFilter(kindElections)
 		}
-		return filter != nil && !filter.Has(d.Name)
+		return filter != nil && !filter.Has(d.Name) && (part.IsOwnTeam == nil || !part.IsOwnTeam(d.Identity))
 	})
 }

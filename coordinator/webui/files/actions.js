@@ -1,7 +1,7 @@
 // What people do to what is another's. Each action is confirmed in a dialog that says what will happen. The
 // node decides, and the page shows what it has decided.
 
-/** @import { Action, Contact, Holder, Question, View } from './types.js' */
+/** @import { Action, Contact, Has, Holder, Question, Stopping, View } from './types.js' */
 import { call, maxReasonBytes } from './call.js';
 import { lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
@@ -10,6 +10,7 @@ import { belongings } from './lists.js';
 import { forgetOutcome, reportOutcome } from './outcome.js';
 import { pauseQuestion } from './pause.js';
 import { conch, copyable, quoted } from './shell.js';
+import { awaitsConfirmation, minHoldCommand, whenStopped } from './stopping.js';
 import { wasEndedBy } from './tenures.js';
 import { transferQuestion } from './transfer.js';
 import { command, count, host, lasting, moment } from './words.js';
@@ -23,8 +24,7 @@ const keepAliveFact = (v, row) => (row?.heard ? [['Keep-alive', lastHeard(v, row
 /** Warns of the writes of a former holder. @param {string} who @param {string} state */
 const lateWrites = (who, state) => `If ${who} is ${state}, it may keep writing. Only a resource that checks the fencing token rejects those writes.`;
 
-/** Returns how many milliseconds a holder can keep its place after a break. @param {Holder} h @param {View} v */
-const longestStop = (h, v) => Math.max(0, Math.min(h.ttl, ...[h.ends, h.expires, h.until].map((t) => (t ?? Infinity) - v.now))) + (h.delay ?? 0);
+const minHoldEndsToo = 'The minimum hold time ends too, so the same work can start again.';
 
 /** Returns the holders or the stopping holders that are on a host. @param {View} v @param {'holders' | 'stopping'} table @param {string} who */
 const rowsOf = (v, table, who) => [...v.picture.tables[table]?.rows.values() ?? []].filter((h) => host(h.labels, h.session) === who);
@@ -49,17 +49,22 @@ function brokenMessage(h, at, v) {
 /** Returns the dialog that ends the wait for a stopping holder. @param {Action & { does: 'force' }} a @param {View} v @returns {Question} */
 function forceQuestion({ kind, name, holder: h }, v) {
   const who = host(h.labels, h.session), delay = h.until - h.deadline, isLock = kind === 'lock';
+  const { minimumFrom, delayToken } = v.picture[kind] ?? {}, endsMinHold = minimumFrom && delayToken === h.token;
   return {
     verb: 'Hand over now', subject: name, title: html`Hand over ${kind} <span class="code">${name}</span> now?`,
     facts: [['Stopping', who], ['Last heard', `${lasting(v.now - h.heard)} ago`], ['Fencing token', html`<span class="code">${h.token}</span>`]],
     happens: [
       html`<b>The ${kind} passes on ${delay > 0 ? `in ${lasting(delay)}` : 'immediately'}</b>, although ${who} has not confirmed its stop. Do this only if ${who} is down.`,
+      ...(endsMinHold ? [minHoldEndsToo] : []),
       lateWrites(who, 'still running'),
     ],
     reasonNote: 'recorded in the audit log',
     shell: conch(v, isLock ? 'locks break' : 'elections resign', name, `--token ${h.token} --force --reason "…"`),
     send: isLock ? sender('BreakLock', { name, forceToken: h.token }) : sender('Resign', { name, token: h.token, force: true }),
-    done: (later) => (rowsOf(later, 'stopping', who).some((s) => s.token !== h.token) ? '' : `The ${kind} no longer waits for ${who} to confirm its stop.`),
+    done(later) {
+      const isAwaited = rowsOf(later, 'stopping', who).some((s) => s.token !== h.token || awaitsConfirmation(later, /** @type {Stopping} */ (s)));
+      return isAwaited ? '' : `The ${kind} no longer waits for ${who} to confirm its stop.`;
+    },
     stale: `The ${kind} has already stopped waiting for ${who}.`,
   };
 }
@@ -67,11 +72,14 @@ function forceQuestion({ kind, name, holder: h }, v) {
 /** Returns the dialog that ends a minimum hold time, or the wait after a restore. @param {Action & { does: 'shorten' }} a @param {View} v @returns {Question} */
 function shortenQuestion({ kind, name, delay: { delayed = 0, delayToken: token, minimumFrom = 0, restored } }, v) {
   const wait = restored ? 'wait after the restore' : 'minimum hold time', isLock = kind === 'lock', rest = minimumFrom - v.now;
+  const stopping = v.picture[kind]?.stopping;
+  let when = rest > 0 ? `in ${lasting(rest)}, after its lock delay` : 'immediately';
+  if (stopping) when = whenStopped(v, host(stopping.labels, stopping.session), { stopBy: stopping.until });
   return {
     verb: restored ? 'Hand over now' : isLock ? 'Break lock' : 'End the wait', subject: name, title: html`End the ${wait} of <span class="code">${name}</span>?`,
     facts: [['Remaining', lasting(delayed - v.now)], ['Fencing token', html`<span class="code">${token}</span>`]],
     happens: [
-      html`<b>The ${kind} passes on ${rest > 0 ? `in ${lasting(rest)}, after its lock delay` : 'immediately'}.</b>`,
+      html`<b>The ${kind} passes on ${when}.</b>`,
       restored ? lateWrites('a holder from before the restore', 'still running') : 'Work that the minimum hold time keeps from being repeated can start again.',
     ],
     reasonNote: 'recorded in the audit log',
@@ -81,56 +89,92 @@ function shortenQuestion({ kind, name, delay: { delayed = 0, delayToken: token, 
   };
 }
 
+/** Returns the dialog that breaks a lock. @param {Action & { does: 'break' }} a @param {View} v @param {boolean} isForced @returns {Question} */
+function breakQuestion({ name, holder: h }, v, isForced) {
+  const who = host(h.labels, h.session), current = v.picture.tables.holders?.rows.get(h.token);
+  const afterDelay = h.delay ? `in ${lasting(h.delay)}` : 'immediately';
+  return {
+    verb: 'Break lock', subject: name, title: html`Break lock <span class="code">${name}</span>?`,
+    facts: [
+      ['Holder', who + (command(h.labels) ? `, ${command(h.labels)}` : '')],
+      ['Held for', `${lasting(v.now - h.since)}, since ${moment(h.since, v.now)}`],
+      ...keepAliveFact(v, current),
+      ['Fencing token', html`<span class="code">${h.token}</span>. The lock is broken only if it still has this token.`],
+    ],
+    happens: [
+      html`<b>${who} loses the lock immediately.</b> A command that runs under conch lock receives SIGTERM, then SIGKILL after 5s by default.`,
+      ...(h.with?.length ? [html`<b>${who} also loses ${otherLocks(h, false)}</b>, acquired together with this lock.`] : []),
+      succession(h, isForced ? afterDelay : whenStopped(v, who, current ?? h), v),
+      ...((h.minUntil ?? 0) > v.now ? [minHoldEndsToo] : []),
+      lateWrites(who, isForced ? 'still running' : 'paused'),
+    ],
+    forceLabel: `${who} is down`,
+    shell: conch(v, 'locks break', name, `--token ${h.token} ${isForced ? '--force ' : ''}--reason "…"`),
+    send: sender('BreakLock', { name, [isForced ? 'forceToken' : 'token']: h.token }),
+    done: (later) => brokenMessage(h, v.now, later),
+    stale: `The lock was not broken: ${who} no longer holds it with this token.`,
+    wasDone: () => wasEndedBy('LockHistory', name, h.token, 'broken'),
+  };
+}
+
+/** How many minimum hold times the dialog of a session names. */
+const maxMinHolds = 3;
+
 /**
- * What is asked for an action. `who` may have changed until it is done, and `seen` says how that is noticed.
+ * Says which minimum hold times outlast a session, and how to end them.
+ * @param {View} v @param {Has[]} listed the claims that the view has @param {number} total the number of all claims
+ */
+function remainingMinHolds(v, listed, total) {
+  const held = listed.filter((h) => (h.minUntil ?? 0) > v.now);
+  const lines = held.slice(0, maxMinHolds).map(({ verb, name, token, minUntil = 0 }) => html`
+    <b><span class="code">${name}</span> does not pass on for ${lasting(minUntil - v.now)}</b>, because its minimum hold time remains, so that
+    no job runs twice. To end that time: ${copyable(v, minHoldCommand(v, verb === 'holds', name, token))}`);
+  const others = 'Any minimum hold time of its other locks and elections remains. Their pages offer to end it.';
+  return held.length > maxMinHolds || total > listed.length ? [...lines, others] : lines;
+}
+
+/** Returns the dialog that ends a session. @param {Action & { does: 'end' }} a @param {View} v @param {boolean} isForced @returns {Question} */
+function endQuestion({ session }, v, isForced) {
+  const { session: detail, tables } = v.picture, current = detail ?? tables.sessions?.rows.get(session.id);
+  const s = current?.ttl ? current : session, who = host(s.labels, s.id);
+  const listed = detail && tables.claims ? [...tables.claims.rows.values()] : s.has ?? [];
+  const deadline = s.expires ?? (s.heard ?? v.now) + s.ttl;
+  const minHolds = remainingMinHolds(v, listed, s.claims), earliest = minHolds.length ? ' at the earliest' : '';
+  const handover = isForced ? lateWrites(who, 'still running')
+    : `What it held passes on${earliest} when ${who} confirms its stop, or after ${lasting(deadline - v.now)} and any lock delay.`;
+  return {
+    verb: 'End session', subject: s.id, title: html`End session <span class="code">${s.id}</span>?`,
+    facts: [
+      ['Host', host(s.labels) || 'unknown'], ...keepAliveFact(v, current), ['Activity', s.claims || s.keys ? belongings(s, false) : 'none'],
+    ],
+    happens: [
+      html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
+      'The client is notified and receives your reason.',
+      ...(s.claims ? [handover, ...minHolds] : []),
+    ],
+    forceLabel: s.claims ? `${who} is down` : undefined,
+    shell: conch(v, 'sessions end', s.id, `${isForced ? '--force ' : ''}--reason "…"`),
+    send: sender('EndSession', { session: s.id, force: isForced }),
+    done: () => `Session ${s.id} ended.`,
+    stale: 'The session has already ended.',
+  };
+}
+
+/**
+ * Returns the dialog of an action.
  * @param {Action} a @param {View} v @param {boolean} isForced the person has ticked the box of `forceLabel`
  * @returns {Question}
  */
 function question(a, v, isForced) {
-  const awaitsStop = !!v.picture.cell?.awaitsStop, waits = awaitsStop && !isForced, forceFlag = isForced ? '--force ' : '';
-  if (a.does === 'pause') return pauseQuestion(a, v);
-  if (a.does === 'ask') return a.question(v);
-  if (a.does === 'shorten') return shortenQuestion(a, v);
-  if (a.does === 'force') return forceQuestion(a, v);
-  if (a.does === 'transfer') return transferQuestion(a, v, isForced);
-  if (a.does === 'break') {
-    const h = a.holder, who = host(h.labels, h.session), when = waits ? `when ${who} confirms its stop, or within ${lasting(longestStop(h, v))}`
-      : h.delay ? `in ${lasting(h.delay)}` : 'immediately';
-    return {
-      verb: 'Break lock', subject: a.name, title: html`Break lock <span class="code">${a.name}</span>?`,
-      facts: [
-        ['Holder', who + (command(h.labels) ? `, ${command(h.labels)}` : '')], ['Held for', `${lasting(v.now - h.since)}, since ${moment(h.since, v.now)}`],
-        ...keepAliveFact(v, v.picture.tables.holders?.rows.get(h.token)),
-        ['Fencing token', html`<span class="code">${h.token}</span>. The lock is broken only if it still has this token.`],
-      ],
-      happens: [
-        html`<b>${who} loses the lock immediately.</b> A command that runs under conch lock receives SIGTERM, then SIGKILL after 5s by default.`,
-        ...(h.with?.length ? [html`<b>${who} also loses ${otherLocks(h, false)}</b>, acquired together with this lock.`] : []),
-        succession(h, when, v),
-        lateWrites(who, waits ? 'paused' : 'still running'),
-      ],
-      forceLabel: awaitsStop ? `${who} is down` : undefined,
-      shell: conch(v, 'locks break', a.name, `--token ${h.token} ${forceFlag}--reason "…"`),
-      send: sender('BreakLock', { name: a.name, [isForced ? 'forceToken' : 'token']: h.token }), done: (later) => brokenMessage(h, v.now, later),
-      stale: `The lock was not broken: ${who} no longer holds it with this token.`,
-      wasDone: () => wasEndedBy('LockHistory', a.name, h.token, 'broken'),
-    };
+  switch (a.does) {
+    case 'pause': return pauseQuestion(a, v);
+    case 'ask': return a.question(v);
+    case 'shorten': return shortenQuestion(a, v);
+    case 'force': return forceQuestion(a, v);
+    case 'transfer': return transferQuestion(a, v, isForced);
+    case 'break': return breakQuestion(a, v, isForced);
+    default: return endQuestion(a, v, isForced);
   }
-  const s = a.session, who = host(s.labels, s.id), mayWait = !!s.claims && awaitsStop;
-  return {
-    verb: 'End session', subject: s.id, title: html`End session <span class="code">${s.id}</span>?`,
-    facts: [['Host', host(s.labels) || 'unknown'], ...keepAliveFact(v, v.picture.session ?? v.picture.tables.sessions?.rows.get(s.id)),
-      ['Activity', s.claims || s.keys ? belongings(s, false) : 'none']],
-    happens: [
-      html`<b>The session loses its locks and leaderships.</b> Its queued requests are cancelled, and its keys are deleted.`,
-      'The client is notified and receives your reason.',
-      ...(!mayWait ? [] : isForced ? [lateWrites(who, 'still running')]
-        : [`What it held passes on when ${who} confirms its stop, or after ${lasting((s.ends ?? s.expires ?? v.now + s.ttl) - v.now)} and any lock delay.`]),
-    ],
-    forceLabel: mayWait ? `${who} is down` : undefined,
-    shell: conch(v, 'sessions end', s.id, `${forceFlag}--reason "…"`),
-    send: sender('EndSession', { session: s.id, force: isForced }), done: () => `Session ${s.id} ended.`, stale: 'The session has already ended.',
-  };
 }
 
 /** Who acts, unless the node knows the person's identity. @param {View} v */

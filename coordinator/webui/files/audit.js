@@ -14,37 +14,65 @@ import { count, date, moment, parseSince, timestamp } from './words.js';
 
 /** Renders the authenticated identity. The name that the client reported is not verified, and is marked as such. @param {AuditEvent} e */
 function actor(e) {
-  if (e.identity) return html`<span class="code" title=${e.credential ? `access token ${e.credential}` : nothing}>${e.identity}</span>`;
+  const credential = e.credential ? `access token ${e.credential}` : nothing;
+  if (e.identity) return html`<span class="code" title=${credential}>${e.identity}</span>`;
   if (e.by) return html`<bdi>${e.by}</bdi> <span class="quiet">(unverified)</span>`;
   if (e.address) return html`<span class="quiet">unauthenticated</span>`;
-  return e.node ? `node ${e.node}` : e.action === 'restore' ? 'offline' : 'the cell';
+  if (e.node) return `node ${e.node}`;
+  return e.action === 'restore' ? 'offline' : 'the cell';
 }
 
 /** @param {AuditEvent} e */
 function resource({ kind, name }) {
   if (!name) return nothing;
-  return kind === 'locks' ? lockLink(name) : kind === 'elections' ? electionLink(name) : html`<span class="code">${name}</span>`;
+  if (kind === 'locks') return lockLink(name);
+  if (kind === 'elections') return electionLink(name);
+  return html`<span class="code">${name}</span>`;
 }
 
 /** Describes an event's count, which is the new capacity for a resize, and otherwise a number of keys. @param {AuditEvent} e */
 function describeCount(e) {
-  if (e.action === 'resize') return e.count ? `capacity ${count(Number(e.count))}` : 'forgotten';
-  return e.count && `${count(Number(e.count))} ${e.count === '1' ? 'key' : 'keys'}`;
+  const n = Number(e.count ?? 0);
+  if (e.action === 'resize') return n ? `capacity ${count(n)}` : 'forgotten';
+  if (!n) return '';
+  return `${count(n)} ${n === 1 ? 'key' : 'keys'}`;
+}
+
+/** Names the candidate of a transfer. @param {AuditEvent} e */
+function describeSuccessor({ successor, successorHost }) {
+  if (!successor) return '';
+  return successorHost ? `to session ${successor} on ${successorHost}` : `to session ${successor}`;
 }
 
 /** @param {AuditEvent} e */
 function details(e) {
   const facts = [
-    e.owner && `owner ${e.owner}`, e.kind !== 'sessions' && e.session && `session ${e.session}`, e.token && `token ${e.token}`,
+    e.owner && `owner ${e.owner}`,
+    e.kind !== 'sessions' && e.session && `session ${e.session}`,
+    e.token && `token ${e.token}`,
+    describeSuccessor(e),
     describeCount(e),
   ].filter(Boolean).join(', ');
-  return (e.reason || facts) && html`<bdi>${e.reason}</bdi> <bdi class="quiet">${e.reason && facts ? `(${facts})` : facts}</bdi>`;
+  if (!e.reason && !facts) return '';
+  const note = e.reason && facts ? `(${facts})` : facts;
+  return html`<bdi>${e.reason}</bdi> <bdi class="quiet">${note}</bdi>`;
+}
+
+/** @param {AuditEvent} e */
+function describeAction({ action, kind, outcome }) {
+  return outcome === 'done' ? `${action} ${kind}` : `${action} ${kind}, ${outcome}`;
+}
+
+/** @param {View} v @param {AuditEvent} e */
+function time(v, e) {
+  const at = Number(e.timeUnixMs);
+  return html`<span title=${date(at)}>${moment(at, v.now)}</span>`;
 }
 
 /** @type {(v: View) => Column<AuditEvent>[]} */
 const columns = (v) => [
-  { head: 'Action', mark: (e) => (e.outcome === 'failed' ? 'red' : ''), show: (e) => `${e.action} ${e.kind}${e.outcome === 'done' ? '' : `, ${e.outcome}`}` },
-  { head: 'Time', class: 'top', show: (e) => html`<span title=${date(Number(e.timeUnixMs))}>${moment(Number(e.timeUnixMs), v.now)}</span>` },
+  { head: 'Action', mark: (e) => (e.outcome === 'failed' ? 'red' : ''), show: describeAction },
+  { head: 'Time', class: 'top', show: (e) => time(v, e) },
   { head: 'Resource', class: 'full wrap wide', show: resource },
   { head: 'Identity', class: 'full wrap wide', label: 'by', show: actor },
   { head: 'Address', optional: true, class: 'full quiet', label: 'from', show: (e) => e.address },
@@ -55,10 +83,15 @@ const columns = (v) => [
 /** Says how many events are missing between the events of an unfiltered page. @param {AuditEvent[]} events newest first */
 function droppedNote(events) {
   const dropped = Number(events[0].number) - Number(events[events.length - 1].number) + 1 - events.length;
-  return dropped ? html`<p class="none amber">The audit log reached its size limit and dropped ${count(dropped)} ${dropped === 1 ? 'event' : 'events'} in this range.</p>` : nothing;
+  if (!dropped) return nothing;
+  const amount = `${count(dropped)} ${dropped === 1 ? 'event' : 'events'}`;
+  return html`<p class="none amber">The audit log reached its size limit and dropped ${amount} in this range.</p>`;
 }
 
-/** The command states a timestamp in UTC, because the shell may be in another zone. @param {View} v @param {Filters} filters @param {number} sinceUnixMs */
+/**
+ * The command states a timestamp in UTC, because the shell may be in another zone.
+ * @param {View} v @param {Filters} filters @param {number} sinceUnixMs
+ */
 function exportCommand(v, filters, sinceUnixMs) {
   const since = timestamp.test(filters.since) ? new Date(sinceUnixMs).toISOString().replace('.000', '') : filters.since;
   const flags = Object.entries({ ...filters, since }).filter(([, value]) => value).map(([flag, value]) => `--${flag} ${quoted(value)} `);
@@ -67,6 +100,12 @@ function exportCommand(v, filters, sinceUnixMs) {
 
 /** @type {Query<AuditEvent[]>} */
 const page = new Query();
+
+/** @param {View} v @param {AuditEvent[]} events @param {boolean} isFiltered */
+function eventTable(v, events, isFiltered) {
+  if (events.length) return steadyTable(v, 'audit', 'Audit log', columns(v), new Map(events.map((e) => [e.number, e])));
+  return html`<p class="none">${isFiltered ? 'No events match the filters.' : 'No events.'}</p>`;
+}
 
 /** @param {View} v @param {Filters} filters @param {number} sinceUnixMs */
 function eventList(v, filters, sinceUnixMs) {
@@ -77,12 +116,13 @@ function eventList(v, filters, sinceUnixMs) {
     return call('Audit', { ...request, name: filters.name, identity: filters.identity, sinceUnixMs });
   }, before ? { revision, number } : undefined), before);
   if (!page.result) return page.status();
-  const events = page.result.slice(0, pageRows), oldest = page.result.length > pageRows && events[pageRows - 1];
+  const events = page.result.slice(0, pageRows);
+  const isFiltered = Object.values(filters).some(Boolean);
+  const oldest = page.result.length > pageRows && events[pageRows - 1];
   const next = oldest ? pageAddress(`${oldest.revision}-${oldest.number}`) : undefined;
   return html`${page.status()}
-    ${events.length ? steadyTable(v, 'audit', 'Audit log', columns(v), new Map(events.map((e) => [e.number, e])))
-      : html`<p class="none">${Object.values(filters).some(Boolean) ? 'No events match the filters.' : 'No events.'}</p>`}
-    ${events.length && !filters.name && !filters.identity && !filters.since ? droppedNote(page.result) : nothing}
+    ${eventTable(v, events, isFiltered)}
+    ${events.length && !isFiltered ? droppedNote(page.result) : nothing}
     ${pageLinks({ first: pageAddress(''), current: pageAddress(before), next }, ['Newest', 'Newer', 'Older'])}
     ${exportCommand(v, filters, sinceUnixMs)}`;
 }
@@ -90,12 +130,15 @@ function eventList(v, filters, sinceUnixMs) {
 /** @param {View} v */
 export function draw(v) {
   const param = (/** @type {string} */ name) => v.route.params.get(name)?.trim() ?? '';
-  const filters = { name: param('name'), identity: param('identity'), since: param('since') }, sinceUnixMs = parseSince(filters.since, v.now);
-  return html`<h1 class="hidden">Audit log</h1>
-    ${filterForm(v, filters, [
-    filterField('Resource name', 'name', filters.name, 'db/primary'), filterField('Identity', 'identity', filters.identity, 'ann or team-a/'),
+  const filters = { name: param('name'), identity: param('identity'), since: param('since') };
+  const sinceUnixMs = parseSince(filters.since, v.now);
+  const fields = [
+    filterField('Resource name', 'name', filters.name, 'db/primary'),
+    filterField('Identity', 'identity', filters.identity, 'ann or team-a/'),
     filterField('Since', 'since', filters.since, '24h or 2025-05-01'),
-  ])}
-    ${Number.isNaN(sinceUnixMs) ? html`<p class="none red" role="alert">“Since” must be a duration such as 24h, or a time such as 2025-05-01 10:30:00.</p>`
-      : eventList(v, filters, sinceUnixMs)}`;
+  ];
+  const sinceError = '“Since” must be a duration such as 24h, or a time such as 2025-05-01 10:30:00.';
+  return html`<h1 class="hidden">Audit log</h1>
+    ${filterForm(v, filters, fields)}
+    ${Number.isNaN(sinceUnixMs) ? html`<p class="none red" role="alert">${sinceError}</p>` : eventList(v, filters, sinceUnixMs)}`;
 }

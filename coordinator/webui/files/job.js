@@ -83,13 +83,14 @@ function replicaList(v) {
  */
 function keptOutput(v, job, runs) {
   const newest = runs.findIndex((r) => r.failed), success = runs.findIndex((r, i) => i > newest && r.result === 'succeeded');
-  /** @param {JobRun} run @param {number} i */
-  const subject = (run, i) => {
-    if (!job.failing || run.due !== runs[newest]?.due || (success >= 0 && i > success)) return 'an earlier failure';
-    return i === newest ? 'the last failure' : 'the first failure';
+  const oldest = runs.findLastIndex((r, i) => r.failed && r.due === runs[newest].due && (success < 0 || i < success));
+  /** @param {number} i */
+  const subject = (i) => {
+    if (job.failing && i === newest) return 'the last failure';
+    return job.failing && i === oldest ? 'the first failure' : 'an earlier failure';
   };
   return runs.map((run, i) => {
-    const heading = `Output of ${subject(run, i)}`;
+    const heading = `Output of ${subject(i)}`;
     return run.stderr ? html`<h2>${heading} <small>${run.result}, started ${moment(run.started, v.now)}${run.host ? ` on ${run.host}` : ''}</small></h2>
       <div class="value tail" role="region" aria-label=${heading} tabindex="0"><div>${run.stderr.trimEnd()}</div></div>` : nothing;
   }).reverse();

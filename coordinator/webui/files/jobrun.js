@@ -79,6 +79,14 @@ export function stopQuestion(v, { name, pause }, { host, started, token }) {
   };
 }
 
+/** Says how far a run has come. A run that was lost may have no recorded end. @param {View} v @param {JobRun} run @param {string} host */
+export function describeRun(v, { result, failed, started, ended }, host) {
+  const verb = failed ? 'failed' : result;
+  if (result === 'running') return `The run started on ${host} at ${moment(started, v.now)}.`;
+  if (ended) return `The run ${verb} on ${host} at ${moment(ended, v.now)}.`;
+  return `The run that started on ${host} at ${moment(started, v.now)} has ${verb}.`;
+}
+
 /** Says what has become of this tab's request for a job, or returns undefined. @param {View} v @param {Job} job */
 export function requestStatus(v, { name }) {
   if (request?.name !== name || request.user !== userOf(v)) return undefined;
@@ -86,9 +94,9 @@ export function requestStatus(v, { name }) {
   const later = [...v.picture.tables.runs?.rows.values() ?? []].filter((r) => BigInt(r.token ?? 0) > token), run = later.at(-1);
   // The first run after a request ends the request, whatever has started that run.
   if (run && run.started < deadline) {
-    const host = run.host || 'an unknown host', verb = run.result === 'running' ? 'started' : run.failed ? 'failed' : run.result;
+    const host = run.host || 'an unknown host';
     if (!run.requestedBy) return { text: `The request started no run: another run started first, on ${host}.`, isWarning: true };
-    return later.length > 1 ? undefined : { text: `The run ${verb} on ${host} at ${moment(run.ended ?? run.started, v.now)}.` };
+    return later.length > 1 ? undefined : { text: describeRun(v, run, host) };
   }
   // The replicas take requests again.
   if (later.some((r) => r.requestedBy)) return undefined;

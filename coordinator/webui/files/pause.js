@@ -26,6 +26,19 @@ async function changeJob(change, jobAudit, attempt = 1) {
   return changeJob(change, jobAudit, attempt + 1);
 }
 
+/** @param {Job} job */
+function pauseEffects({ mayRetry, last }) {
+  const dropped = html`<b>The failed run gets no further retry</b>, also after the pause. It was attempt ${last?.attempt} of ${last?.attempts}.`;
+  return [
+    'All machines skip the job. Skipped periods do not count as missed.',
+    'A run in progress continues, and manual runs still work.',
+    mayRetry ? dropped : 'A run that fails before the pause ends gets no retry.',
+  ];
+}
+
+/** @param {Job} job */
+const resumeEffects = ({ last }) => ['The job runs on its schedule again.', ...(last?.failed ? ['The failed run gets no retry.'] : [])];
+
 /**
  * Returns the dialog that pauses a job or, if the job is paused, resumes the job.
  * @param {{ job: Job, hours: number }} a hours is the selected length of the pause, or 0 for a pause without an end
@@ -34,6 +47,7 @@ async function changeJob(change, jobAudit, attempt = 1) {
  */
 export function pauseQuestion(a, v) {
   const { name, pause } = a.job, verb = pause ? 'Resume' : 'Pause', action = verb.toLowerCase(), length = a.hours ? `${a.hours}h` : '';
+  const job = v.picture.tables?.jobs?.rows.get(name) ?? a.job;
   const select = (/** @type {Event} */ e) => {
     a.hours = Number(/** @type {HTMLSelectElement} */ (e.target).value);
     v.redraw();
@@ -43,8 +57,7 @@ export function pauseQuestion(a, v) {
   return {
     verb: `${verb} job`, subject: name, title: html`${verb} job <span class="code">${name}</span>?`, isReversible: true, isUnrepeatable: true,
     facts: [pause ? ['Paused by', [pause.user, pause.reason].filter(Boolean).join(': ')] : ['Duration', choice]],
-    happens: pause ? ['The job runs on its schedule again.']
-      : ['All machines skip the job. Skipped periods do not count as missed.', 'A run in progress continues, and manual runs still work.'],
+    happens: pause ? resumeEffects(job) : pauseEffects(job),
     shell: conch(v, `jobs ${action}`, name, length && `--for ${quoted(length)}`),
     send(reason, by) {
       // Like the CLI, the dialog omits the pause's duration from the audit event if the duration does not fit.
@@ -53,8 +66,8 @@ export function pauseQuestion(a, v) {
       return changeJob({ name, resume: !!pause, for: a.hours * 3_600_000, reason, pause: pause?.id }, { action, reason: audited, by });
     },
     done({ picture }, id) {
-      const job = picture.tables.jobs?.rows.get(name);
-      return job && (job.pause?.id ?? '') === id ? `Job ${action}d.` : '';
+      const later = picture.tables.jobs?.rows.get(name);
+      return later && (later.pause?.id ?? '') === id ? `Job ${action}d.` : '';
     },
     stale: 'The job no longer exists.',
   };

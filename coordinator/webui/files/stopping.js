@@ -1,9 +1,10 @@
 // Former holders and leaders that keep their place until they have stopped.
 
-/** @import { Column, Delay, Stopping, View } from './types.js' */
+/** @import { Column, Delay, Loss, Stopping, View } from './types.js' */
 import { disconnectedFor } from './contact.js';
 import { html, nothing } from './html.js';
 import { hostLink } from './links.js';
+import { conch } from './shell.js';
 import { live } from './table.js';
 import { host, lasting } from './words.js';
 
@@ -13,19 +14,36 @@ const who = (s) => (s.labels?.host ? hostLink(s.labels.host) : host(s.labels, s.
 /** @param {Delay} d */
 const delayName = (d) => (d.restored ? 'wait after the restore' : d.minimumFrom ? 'minimum hold time' : 'lock delay');
 
+/** Whether a confirmation is still awaited. Afterwards, only the holder's lock delay remains. @param {View} v @param {Stopping} s */
+export const awaitsConfirmation = (v, s) => s.deadline > v.now;
+
+/** Says when the place of a holder becomes free if it loses its grant now. @param {View} v @param {string} name @param {Loss} loss */
+export function whenStopped(v, name, { stopBy = 0, delay = 0 }) {
+  return `when ${name} confirms its stop, or within ${lasting(Math.max(0, stopBy - v.now) + delay)}`;
+}
+
+/** Returns the command that ends a minimum hold time. @param {View} v @param {boolean} isLock @param {string} name @param {string} [token] */
+export const minHoldCommand = (v, isLock, name, token) => conch(v, isLock ? 'locks break' : 'elections resign', name,
+  `--token ${token} --reason "…"`);
+
 /** Says in a list what a lock or election without a holder waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
 export function awaited(v, x) {
   const { stopping: s, delayed } = x;
-  if (s) return `, ${host(s.labels, s.session)} is stopping (up to ${lasting(s.until - v.now)}${s.disconnected ? `, ${disconnectedFor(v, s)}` : ''})`;
-  return delayed ? `, ${delayName(x)} ends in ${lasting(delayed - v.now)}` : '';
+  if (delayed && delayed > (s?.until ?? 0)) return `, ${delayName(x)} ends in ${lasting(delayed - v.now)}`;
+  if (!s) return '';
+  const disconnected = s.disconnected ? `, ${disconnectedFor(v, s)}` : '';
+  return `, ${host(s.labels, s.session)} is stopping (up to ${lasting(s.until - v.now)}${disconnected})`;
 }
 
 /** Says in a sentence what a lock or election waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
 export function awaitedSentence(v, x) {
   const { stopping: s, delayed } = x;
-  const delay = delayed && delayed > (s?.until ?? 0) ? ` The ${delayName(x)} ends in ${lasting(delayed - v.now)}.` : '';
-  if (!s) return delay;
-  return html` It ${delay ? 'cannot pass on before' : 'passes on when'} <b>${who(s)}</b> confirms its stop, or in <b>${lasting(s.until - v.now)}</b>.${delay}`;
+  const delay = delayed ? ` The ${delayName(x)} ends in ${lasting(delayed - v.now)}.` : '';
+  if (!s || (delayed ?? 0) > s.until) return delay;
+  const rest = html`<b>${lasting(s.until - v.now)}</b>`;
+  if (!awaitsConfirmation(v, s)) return html` It passes on within ${rest}, after the lock delay of <b>${who(s)}</b>.`;
+  const earliest = delayed ? `, but not before the ${delayName(x)} ends in ${lasting(delayed - v.now)}` : '';
+  return html` It passes on when <b>${who(s)}</b> confirms its stop, or in ${rest}${earliest}.`;
 }
 
 /**
@@ -56,7 +74,7 @@ const columns = (v, kind, { name, may }) => [
   { head: 'Token', class: 'code rest', show: (s) => s.token },
   {
     head: html`<span class="hidden">Action</span>`, class: 'low',
-    show: (holder) => (v.acts && may && holder.deadline > v.now
+    show: (holder) => (v.acts && may && awaitsConfirmation(v, holder)
       ? html`<button class="do bad" data-force @click=${() => v.ask({ does: 'force', kind, name, holder })}>Hand over now…</button>` : nothing),
   },
 ];

@@ -5,9 +5,10 @@ import { call } from './call.js';
 import { contactColour, lastHeard } from './contact.js';
 import { html, nothing } from './html.js';
 import { electionLink } from './links.js';
-import { conch, quoted } from './shell.js';
+import { conch, copyable, quoted } from './shell.js';
+import { minHoldCommand, whenStopped } from './stopping.js';
 import { wasEndedBy } from './tenures.js';
-import { count, host } from './words.js';
+import { count, host, lasting } from './words.js';
 
 /** @typedef {Action & { does: 'transfer' }} Transfer */
 
@@ -27,6 +28,9 @@ export function askTransfer(v, election, waiting) {
 function latest({ election }, { picture: { tables } }, c) {
   return [...tables.queue?.rows.values() ?? tables.elections?.rows.get(election.name)?.next ?? []].find((d) => d.session === c.session) ?? c;
 }
+
+/** @param {View} v @param {string} name */
+const latestElection = ({ picture }, name) => picture.election ?? picture.tables.elections?.rows.get(name);
 
 /** @param {Transfer} a @param {View} v */
 function choice(a, v) {
@@ -49,16 +53,33 @@ function choice(a, v) {
  * @param {Candidate} chosen
  * @param {View} v
  */
-function progress({ name, labels, session }, chosen, { picture }) {
-  const e = picture.election ?? picture.tables.elections?.rows.get(name), heir = host(chosen.labels, chosen.session);
+function progress({ name, labels, session }, chosen, v) {
+  const e = latestElection(v, name), heir = host(chosen.labels, chosen.session);
   if (e?.session === chosen.session) return `Leadership of ${name} transferred to ${heir}.`;
-  return e?.heir === chosen.session ? `${heir} becomes the leader when ${host(labels, session)} has stopped.` : '';
+  if (e?.heir !== chosen.session) return '';
+  const stopped = e.stopping && `${host(labels, session)} has stopped`, minHoldEnded = e.minimumFrom && 'the minimum hold time has ended';
+  const conditions = [stopped, minHoldEnded].filter(Boolean).join(' and ');
+  return conditions && `${heir} becomes the leader when ${conditions}.`;
+}
+
+/** Says when the next leader starts, and what becomes of a minimum hold time. @param {View} v @param {Election} e @param {string} subject */
+function succession(v, e, subject) {
+  const who = host(e.labels, e.session), minHold = (e.minUntil ?? 0) - v.now;
+  const start = html`<b>${subject}</b>, with a higher fencing token, ${whenStopped(v, who, e)}.`;
+  if (minHold <= 0) return [start];
+  if (!v.picture.cell?.keepsMinHold) return [start, `The transfer ends the minimum hold time of ${who}, of which ${lasting(minHold)} remain.`];
+  return [
+    html`<b class="amber">The election has no leader for at least ${lasting(minHold)}</b>, because a transfer keeps the minimum hold time
+      below feature level 8. To end that time after the transfer: ${copyable(v, minHoldCommand(v, false, e.name, e.token))}`,
+    html`<b>${subject}</b> after that time, once ${who} has stopped.`,
+  ];
 }
 
 /** @param {Transfer} a @param {View} v @param {boolean} isConfirmed @returns {Question} */
 export function transferQuestion(a, v, isConfirmed) {
   const { election: e, chosen } = a, who = host(e.labels, e.session), heir = chosen ? host(chosen.labels, chosen.session) : 'The chosen candidate';
-  const { aside: isDisconnected, ends } = chosen ? latest(a, v, chosen) : {}, isOverdue = !!ends && !isDisconnected;
+  const { aside: isDisconnected, ends, preemption, skipped } = chosen ? latest(a, v, chosen) : {}, isOverdue = !!ends && !isDisconnected;
+  const current = latestElection(v, e.name), subject = skipped ? 'The next leader starts' : `${heir} becomes the leader`;
   return {
     verb: 'Transfer leadership', subject: e.name, title: html`Transfer the leadership of <span class="code">${e.name}</span>?`,
     forceLabel: isOverdue ? `Transfer to ${heir}, although its keep-alive is overdue` : undefined,
@@ -69,8 +90,9 @@ export function transferQuestion(a, v, isConfirmed) {
       ['Fencing token', html`<span class="code">${e.token}</span>. The leadership is transferred only if it still has this token.`],
     ],
     happens: [
-      html`<b>${heir} becomes the leader</b>, with a higher fencing token${v.picture.cell?.awaitsStop ? `, when ${who} has stopped` : ''}.`,
       `${who} is notified that it is no longer the leader.`,
+      ...succession(v, current?.session && current.token === e.token ? current : e, subject),
+      ...(preemption ? [html`<b class="amber">The transfer will not last:</b> ${preemption}.`] : []),
       ...(isOverdue ? [html`<b class="amber">If ${heir} is down, nobody does the leader’s work until its session expires.</b>`] : []),
     ],
     shell: conch(v, 'elections transfer', e.name, `--token ${e.token} --to ${quoted(chosen?.session ?? 'SESSION')} --reason "…"`),

@@ -6,7 +6,7 @@ export type Time = number;
 export type Labels = Record<string, string>;
 
 export interface Cell {
-  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean; awaitsStop?: boolean;
+  cluster: string; rights: string; exposed?: string; blind?: boolean; omitted?: boolean; keepsMinHold?: boolean;
   hidden?: string[]; mayTryLocks?: boolean; mayTryKeys?: boolean; maySave?: boolean;
   cell: string; who?: string; node: string; endpoint: string; others: string[] | null; state: string; leader: string; since?: Time;
   quorumLoss?: string; spare: number; voters: number; up: number; locks: number; elections: number; sessions: number; bytes: number; quota: number; reading?: boolean; part?: boolean; kept?: string;
@@ -26,14 +26,19 @@ export interface Lock extends Delay, Queue {
 export interface Stopping { session: string; token: string; labels?: Labels; permits?: number; heard: Time; disconnected?: Time; deadline: Time; until: Time }
 export interface KeyLock { name: string; session?: string; value?: string; waiting?: number }
 export interface LockFact extends Lock { found: boolean; may: boolean; mayAcquire?: boolean; waiter?: Waiter }
-export interface Holder extends Contact { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; expires?: Time; until?: Time; ttl: number; delay?: number; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
+/** How long a holder would keep its place after a loss: until `stopBy` at the latest, and then for `delay`. A minimum hold time ends at `minUntil`. */
+export interface Loss { stopBy?: Time; delay?: number; minUntil?: Time }
+export interface Holder extends Contact, Loss { session: string; token: string; since: Time; queued: Time; labels: Labels | null; permits?: number; expires?: Time; until?: Time; with?: string[]; may: boolean; identity?: string; kept?: boolean; value?: string; waits?: Wait[] }
 /** A claim that a holder waits for. An empty name is a lock that the reader may not see. */
 export interface Wait { names: string[]; any?: boolean; since: Time; under?: boolean }
-export interface Candidate extends Contact { session: string; labels: Labels | null; value?: string; priority?: number; aside?: boolean }
+/** `preemption` warns that a transfer to the candidate would be undone, and `skipped` means that the candidate would not lead at all. */
+export interface Candidate extends Contact {
+  session: string; labels: Labels | null; value?: string; priority?: number; aside?: boolean; preemption?: string; skipped?: boolean;
+}
 export interface Waiter extends Candidate {
   sequence: string; since: Time; deadline?: Time; identity?: string; mode?: string; permits?: number; with?: string[]; any?: boolean;
 }
-export interface Election extends Contact, Delay, Queue {
+export interface Election extends Contact, Delay, Loss, Queue {
   name: string; term: string; session?: string; labels?: Labels; token?: string; since?: Time; value?: string; lost?: boolean;
   stopping?: Stopping; next?: Candidate[]; heir?: string; may: boolean;
 }
@@ -43,7 +48,7 @@ export interface ShardGroup {
 export interface Session extends Contact {
   id: string; labels: Labels | null; ttl: number; expires?: Time; has?: Has[]; claims: number; keys?: number; may: boolean;
 }
-export interface Has { verb: string; name: string; since: Time; token?: string }
+export interface Has { verb: string; name: string; since: Time; token?: string; minUntil?: Time }
 export interface ElectionFact extends Election { found: boolean }
 export interface SessionFact extends Session { found: boolean; all?: Labels; identity?: string }
 export interface Recent { name: string; labels?: Labels; session: string; since?: Time; until: Time; ended: string }
@@ -60,7 +65,7 @@ export interface Look {
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
   declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause; state: string; overdue?: number; recent?: string;
-  failing?: boolean; skipped?: number; retry?: Time; advice?: string[]; shouldStop?: boolean; deserted?: boolean; position?: string;
+  failing?: boolean; skipped?: number; retry?: Time; mayRetry?: boolean; advice?: string[]; shouldStop?: boolean; deserted?: boolean; position?: string;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
@@ -85,6 +90,7 @@ export interface RangeResponse { kvs?: KeyValue[]; more?: boolean }
 export interface AuditEvent {
   number: string; revision: string; timeUnixMs: string; identity?: string; credential?: string; address?: string; node?: string; by?: string;
   action: string; kind: string; name?: string; owner?: string; session?: string; token?: string; count?: string; reason?: string; outcome: string;
+  successor?: string; successorHost?: string;
 }
 export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boolean; revision: string }
 
