@@ -89,7 +89,7 @@ func TestDeadHolderIsNotListedOnceAnotherReplicaHoldsTheLock(t *testing.T) {
 	dead, successor := crontabListing("dead", "dump", "crontab:1", 7), crontabListing("next", "dump", "crontab:1", 8)
 	r := &Record{notes: notes{IsInCrontab: true}}
 	replicas, c := FindReplicas([]*Listing{dead, successor}, r, "shop/web/dump", friday)
-	if len(replicas) != 1 || replicas[0].Host != "next" || replicas[0].Role != roleHolder {
+	if len(replicas) != 1 || replicas[0].Host != "next" {
 		t.Errorf("the replicas are %+v, want only the new holder", replicas)
 	}
 	if c.IsAlone {

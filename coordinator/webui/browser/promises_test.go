@@ -137,7 +137,8 @@ func TestDialogsTellWhatRemainsOfHoldersTimes(t *testing.T) {
 		remedy, err := evalValue[string](tab, "document.querySelector('dialog ol code').textContent")
 		w.runSteps(
 			func() error { return err }, clickElement(tab, "dialog [type=checkbox]"), submitDialog(tab, "x"),
-			waitForText(tab, "Session not found"), visitView(tab, "#/lock/billing%2Fexport"), waitForText(tab, "The minimum hold time ends in 2"),
+			waitForText(tab, "Session not found"), visitView(tab, "#/lock/billing%2Fexport"),
+			waitForText(tab, "The minimum hold time ends in 2"),
 			func() error { return w.runSuggested(remedy) }, waitForText(tab, "Held by host-b"),
 		)
 	})
@@ -145,10 +146,12 @@ func TestDialogsTellWhatRemainsOfHoldersTimes(t *testing.T) {
 		lock(w, "deploy", sdk.AtLeast(30*time.Minute), sdk.WithLockDelay(10*time.Minute))
 		tab := w.openTab(0, "#/lock/deploy", desktop)
 		w.runSteps(
-			clickButton(tab, "Break…"), waitForText(tab, "The minimum hold time ends too"), checkFit(tab, "break"), pressKeys(tab, "Escape"),
+			clickButton(tab, "Break…"), waitForText(tab, "The minimum hold time ends too"), checkFit(tab, "break"),
+			pressKeys(tab, "Escape"),
 			w.conch("sessions", "end", w.lockInfo("deploy").Holders[0].Session.String(), "--reason=test"),
 			clickElement(tab, "[data-force]"), waitForText(tab, "The minimum hold time ends too"), checkFit(tab, "hand-over"),
-			pressKeys(tab, "Escape"), clickElement(tab, ".act [data-break]"), waitForText(tab, "The lock passes on when host-a confirms its stop"),
+			pressKeys(tab, "Escape"), clickElement(tab, ".act [data-break]"),
+			waitForText(tab, "The lock passes on when host-a confirms its stop"),
 			checkFit(tab, "end-min-hold"), pressKeys(tab, "Escape"), clickElement(tab, "[data-force]"), submitDialog(tab, "x"),
 			waitForText(tab, "no longer waits for host-a"), waitForText(tab, "after the lock delay of host-a"),
 			waitForNoText(tab, "confirms its stop"), checkFit(tab, "after-hand-over"),
@@ -172,9 +175,11 @@ func TestJobPageTellsWhatBecomesOfFailedRun(t *testing.T) {
 		w.storeJob("export", record)
 		tab := w.openTab(0, "#/job/export", desktop)
 		w.runSteps(
-			waitForText(tab, "a retry may still follow"), clickButton(tab, "Pause…"), waitForText(tab, "The failed run gets no further retry"),
+			waitForText(tab, "a retry may still follow"), clickButton(tab, "Pause…"),
+			waitForText(tab, "The failed run gets no further retry"),
 			checkFit(tab, "pause"), submitDialog(tab, "x"), clickButton(tab, "Resume…"), waitForText(tab, "The failed run gets no retry."),
-			checkFit(tab, "resume"), submitDialog(tab, "x"), waitForText(tab, "Job resumed."), waitForNoText(tab, "a retry may still follow"),
+			checkFit(tab, "resume"), submitDialog(tab, "x"), waitForText(tab, "Job resumed."),
+			waitForNoText(tab, "a retry may still follow"),
 		)
 		w.storeJob("import", record)
 		if out, err := w.conchOutput("jobs", "pause", "import"); !strings.Contains(out, "gets no further retry") {
@@ -192,7 +197,10 @@ func TestJobPageTellsWhatBecomesOfFailedRun(t *testing.T) {
 		}
 		w.storeJob("report", record)
 		tab := w.openTab(0, "#/job/report", desktop)
-		w.runSteps(waitForText(tab, "Output of the first failure exit code 28"), waitForText(tab, "Output of an earlier failure exit code 3"))
+		w.runSteps(
+			waitForText(tab, "Output of the first failure exit code 28"),
+			waitForText(tab, "Output of an earlier failure exit code 3"),
+		)
 	})
 	w.run("the start of a lost run is not the time of its failure", func(w *uiHarness) {
 		got := evalModule(w.t, w.openTab(0, "", desktop), "jobrun.js",

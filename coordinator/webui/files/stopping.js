@@ -4,7 +4,7 @@
 import { disconnectedFor } from './contact.js';
 import { html, nothing } from './html.js';
 import { hostLink } from './links.js';
-import { conch } from './shell.js';
+import { conch, quoted } from './shell.js';
 import { live } from './table.js';
 import { host, lasting } from './words.js';
 
@@ -24,7 +24,7 @@ export function whenStopped(v, name, { stopBy = 0, delay = 0 }) {
 
 /** Returns the command that ends a minimum hold time. @param {View} v @param {boolean} isLock @param {string} name @param {string} [token] */
 export const minHoldCommand = (v, isLock, name, token) => conch(v, isLock ? 'locks break' : 'elections resign', name,
-  `--token ${token} --reason "…"`);
+  `--token ${quoted(token ?? '')} --reason "…"`);
 
 /** Says in a list what a lock or election without a holder waits for. @param {View} v @param {{ stopping?: Stopping } & Delay} x */
 export function awaited(v, x) {
