@@ -62,7 +62,7 @@ func (n serviceAdapter) Warnings(c service.Caller, then func([]*api.Look)) {
 		own = append(own, warnings.Warning{Kind: "restore", Text: n.s.restoreWaitReason()})
 	}
 	if n.s.auth.Allows(c.(*authn.Caller), rbac.ToAll(rbac.Identities, rbac.Observe)) {
-		own = append(own, warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights())...)
+		own = append(own, warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().PermissionTable())...)
 	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop
 		list := n.s.page.Warnings(ctx, part)
@@ -120,7 +120,7 @@ func (n peersAdapter) Changed(q *api.ChangeMemberRequest, reason string) {
 // NotePlaces implements [peers.Background].
 func (n peersAdapter) NotePlaces(list []raftnode.AdvertisedAddress) {
 	n.s.loop.Go(func(context.Context) {
-		if err := n.s.cfg.host.Moved(list); err != nil {
+		if err := n.s.cfg.host.StoreAddresses(list); err != nil {
 			n.s.log.Error().Err(err).Msg("failed to save the peer addresses")
 		}
 	})

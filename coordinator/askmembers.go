@@ -9,12 +9,12 @@ import (
 	"github.com/conch-lock/conch/raftnode/transport"
 )
 
-// AskMembers asks the node at a peer address for the members of its cluster, and returns none if the cluster has not formed. It needs
+// QueryMembers asks the node at a peer address for the members of its cluster, and returns none if the cluster has not formed. It needs
 // no quorum. secure must have a certificate that the nodes accept.
-func AskMembers(ctx context.Context, secure *tls.Config, cluster, address string) (raftnode.PeerView, error) {
+func QueryMembers(ctx context.Context, secure *tls.Config, cluster, address string) (raftnode.PeerView, error) {
 	cfg := transport.Config{ClientTLS: func() *tls.Config { return secure }}
 	self := raftnode.Identity{Cluster: datadir.ClusterID(cluster), Node: datadir.NodeID(cluster, "")} // No node has an empty name.
 	return raftnode.DescribePeer(func(question []byte) ([]byte, error) {
-		return transport.AskAddress(ctx, cfg, self, datadir.DefaultGroup, address, question)
+		return transport.RequestAddress(ctx, cfg, self, datadir.DefaultGroup, address, question)
 	})
 }

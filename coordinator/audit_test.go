@@ -127,7 +127,7 @@ func TestFormerOwnerCannotAcquireLockWithReusedLeaseID(t *testing.T) {
 	}
 	open(1, "me")
 	st := b.loginAs("me")
-	judged := b.server.cell.Machine().Rights().AuthRevision()
+	judged := b.server.cell.Machine().PermissionTable().AuthRevision()
 	_ = b.Do(func() { // these commands share one log entry, and the acquire is authorized before that entry is applied
 		b.server.cell.SubmitCommand(b.server.loop.Now(),
 			machine.Command{AuthRevision: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}},

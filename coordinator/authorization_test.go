@@ -42,7 +42,7 @@ func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 	answered := false
 	_ = b.Do(func() {
 		b.server.cell.SubmitCommand(b.server.loop.Now(),
-			machine.Command{AuthRevision: b.server.cell.Machine().Rights().AuthRevision(), Op: op},
+			machine.Command{AuthRevision: b.server.cell.Machine().PermissionTable().AuthRevision(), Op: op},
 			func(p machine.Reply, err error) {
 				if err != nil {
 					b.tb.Error(err)
@@ -74,7 +74,7 @@ func newAuthHarness(tb testing.TB, mode rbac.Mode, role string) *cellHarness {
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", role), withIdentity("other", "client"))
 	b.mustApplyOp(&machine.ChangeRights{
 		By:      rbac.Anonymous,
-		Near:    true,
+		IsLocal: true,
 		Changes: append(changes, rbac.Change{Item: &rbac.Settings{Mode: mode}}),
 	})
 	return b
@@ -277,7 +277,7 @@ func TestAuthorizationOfEveryRequestMatchesGoldenTable(t *testing.T) {
 			var open []*stream
 			for i, q := range list {
 				st := b.newStream()
-				if k, _ := kindOf(q); !k.Greets {
+				if k, _ := kindOf(q); !k.IsHandshake {
 					st = b.loginAs(who)
 				}
 				open = append(open, st)

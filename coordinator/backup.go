@@ -124,7 +124,7 @@ func (h *backupHandler) auditStart(client backupClient, stale bool, f func(*api.
 		return
 	}
 	o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rbac.Snapshots, Reason: client.reason, Outcome: machine.Begun}
-	h.server.service.RecordAuditEvent(client.caller, client.address, h.server.cell.Machine().Rights().AuthRevision(), o,
+	h.server.service.RecordAuditEvent(client.caller, client.address, h.server.cell.Machine().PermissionTable().AuthRevision(), o,
 		func(outdated bool, e *api.Error) {
 			switch {
 			case stale:

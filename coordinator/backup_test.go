@@ -62,7 +62,7 @@ func TestBackupFromFollowerIsCompleteAndRestoreEndsOldSessions(t *testing.T) {
 		atNewestLevel(t, c.nodes[0])
 		age := func(s *Server) time.Time {
 			last := make(chan int64, 1)
-			if err := s.defaultCell.loop.Group.Do(func() { last <- s.defaultCell.cell.Machine().LastBackup() }); err != nil {
+			if err := s.defaultCell.loop.Group.Do(func() { last <- s.defaultCell.cell.Machine().LastBackupMillis() }); err != nil {
 				t.Fatal(err)
 			}
 			return time.UnixMilli(<-last)

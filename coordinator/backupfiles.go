@@ -33,11 +33,11 @@ type (
 	HostedCell = backup.HostedCell
 )
 
-// KeptDir is the subdirectory of a data directory that preserves the data from before a recovery.
-const KeptDir = backup.KeptDir
+// PreRecoveryDir is the subdirectory of a data directory that preserves the data from before a recovery.
+const PreRecoveryDir = backup.PreRecoveryDir
 
-// KeptFile returns the path, within a data directory, of the backup that an in-place recovery saves of a cell.
-func KeptFile(cell string) string { return backup.KeptFile(cell) }
+// PreRecoveryFile returns the path, within a data directory, of the backup that an in-place recovery saves of a cell.
+func PreRecoveryFile(cell string) string { return backup.PreRecoveryFile(cell) }
 
 // DescribeBackup reads the header of a backup, and does not verify the rest. name is the file name for error messages.
 func DescribeBackup(name string, in io.Reader) (BackupInfo, error) {

@@ -71,7 +71,7 @@ func (c *call) Prepare(message any) (service.Item, *api.Error) {
 			return service.Item{}, e
 		}
 		if t.Open(now) {
-			_ = c.Caller.Unproven() // reads files here, so that the loop gets a cached result
+			_ = c.Caller.CheckLocal() // reads files here, so that the loop gets a cached result
 		}
 	}
 	return c.server.service.Prepare(&c.Call, message, t, now)
@@ -122,8 +122,8 @@ func (c *call) Finish(code api.Code) bool {
 	return true
 }
 
-// Over implements [service.Client].
-func (c *call) Over() bool { return c.ticket.Released() }
+// IsFinished implements [service.Client].
+func (c *call) IsFinished() bool { return c.ticket.Released() }
 
 // Charge implements [service.Client].
 func (c *call) Charge(requests int) { c.ticket.Charge(requests) }
@@ -131,8 +131,8 @@ func (c *call) Charge(requests int) { c.ticket.Charge(requests) }
 // Tenant implements [service.Client].
 func (c *call) Tenant() string { return c.server.admission.TenantName(c.Caller, c.Address) }
 
-// Room implements [service.Client].
-func (c *call) Room(bytes int, then func()) bool {
+// ReserveResponse implements [service.Client].
+func (c *call) ReserveResponse(bytes int, then func()) bool {
 	if bytes <= admission.SmallResponse || (c.responseBudget != nil && c.responseBudget.reservation.Covers(bytes)) {
 		return true
 	}

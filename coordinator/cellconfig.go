@@ -105,7 +105,7 @@ type cellHost interface {
 	RaiseFloor(level int) error
 	StopDiverged(index uint64)
 	PeerAddresses() []raftnode.AdvertisedAddress
-	Moved(list []raftnode.AdvertisedAddress) error
+	StoreAddresses(list []raftnode.AdvertisedAddress) error
 	AwaitsVote() bool
 }
 

@@ -301,7 +301,7 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 		defer m.Close()
 		state := m.Snapshot()
 		defer state.Close()
-		config.Initial, config.First = placement.Founders(origin), &raftnode.FirstState{State: state}
+		config.Initial, config.First = placement.InitialMembers(origin), &raftnode.FirstState{State: state}
 		config.First.Index, config.First.Term = m.Applied()
 	}
 	tasks := taskgroup.New()
@@ -370,11 +370,13 @@ type replicaHost struct {
 	group raftnode.GroupID
 }
 
-func (g replicaHost) AddressOf(m raftnode.Member) string        { return g.Host.AddressOf(g.Known(m.ID)) }
-func (g replicaHost) Known(id raftnode.NodeID) raftnode.Member  { return g.Host.Known(g.NodeOf(id)) }
-func (replicaHost) PeerAddresses() []raftnode.AdvertisedAddress { return nil }
-func (replicaHost) Moved([]raftnode.AdvertisedAddress) error    { return nil }
-func (replicaHost) AwaitsVote() bool                            { return false }
+func (g replicaHost) AddressOf(m raftnode.Member) string { return g.Host.AddressOf(g.LookUpNode(m.ID)) }
+func (g replicaHost) LookUpNode(id raftnode.NodeID) raftnode.Member {
+	return g.Host.LookUpNode(g.NodeOf(id))
+}
+func (replicaHost) PeerAddresses() []raftnode.AdvertisedAddress       { return nil }
+func (replicaHost) StoreAddresses([]raftnode.AdvertisedAddress) error { return nil }
+func (replicaHost) AwaitsVote() bool                                  { return false }
 
 func (g replicaHost) StopDiverged(index uint64) {
 	if group := g.Group(g.group); group != nil {

@@ -96,7 +96,7 @@ func (cs *cellRegistry) jsonAPIHandler(text bool) http.Handler {
 		if text {
 			form = WithText
 		}
-		form.Answer(w, response.(proto.Message))
+		form.Respond(w, response.(proto.Message))
 	})
 }
 

@@ -94,7 +94,7 @@ func (n cellsAdapter) surveyCluster(ctx context.Context) (placement.Cluster, boo
 // checkMemberRemoval returns an error if other cells still need a member of the default cell. It must not be called from the
 // loop.
 func (n cellsAdapter) checkMemberRemoval(ctx context.Context, m raftnode.Member, force bool) error {
-	if n.s.directory().Carried(uint64(m.ID)) == 0 {
+	if n.s.directory().CellCountOn(uint64(m.ID)) == 0 {
 		return nil
 	}
 	cluster, ok := n.surveyCluster(ctx)

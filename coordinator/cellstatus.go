@@ -33,13 +33,13 @@ func (s *cellServer) publishStats() {
 	f.maxCellQuota.Store(m.MaxCellQuota())
 	f.appliedIndex.Store(applied)
 	f.sessions.Store(uint64(m.Sessions().Len()))
-	f.locks.Store(uint64(m.Locks().Locked()))
+	f.locks.Store(uint64(m.Locks().LockedCount()))
 	f.dataBytes.Store(uint64(m.Store().Bytes()))
 	f.quotaBytes.Store(uint64(m.Store().Settings().QuotaBytes))
 	s.history.publish(m, s.cfg.hostNow())
 	if d := m.Directory(); f.directory.Load() != d {
 		f.directory.Store(d)
-		f.adminResets.Store(m.Adopted())
+		f.adminResets.Store(m.LastAdoption())
 		if s.cfg.onDirectoryChange != nil {
 			s.cfg.onDirectoryChange()
 		}
@@ -98,7 +98,7 @@ func (s *cellServer) checkReady(ctx context.Context) error {
 	}
 	err := s.confirmLinearizableRead(ctx)
 	if state := s.nodeState(); err != nil && !state.Healthy() {
-		if trouble := s.loop.Group.Status().Trouble; trouble != "" {
+		if trouble := s.loop.Group.Status().NoLeaderReason; trouble != "" {
 			return fmt.Errorf("%s: %s", state, trouble)
 		}
 		return fmt.Errorf("%s: %w", state, err)

@@ -18,7 +18,7 @@ import (
 // nodeDamage is what a node knows about its own damage and that of the other nodes. All cells of the node share it.
 type nodeDamage struct {
 	own    *damage.Monitor
-	others damage.Board
+	others damage.Registry
 }
 
 // trackFiles creates the damage monitor. It must be called before the node opens its data directory.

@@ -257,7 +257,7 @@ func TestMemoryForPartiallyReceivedMessagesIsLimited(t *testing.T) {
 			t.Fatalf("partial messages use %d bytes, want at most 8 MiB", used)
 		}
 	}
-	eventually(t, "six stalled connections to be closed", func() bool { return port.Stats().CrowdedOut >= 6 })
+	eventually(t, "six stalled connections to be closed", func() bool { return port.Stats().EvictedForMemory >= 6 })
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("reading from the longest stalled connection got the error %v, want the server to close it", err)

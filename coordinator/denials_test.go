@@ -16,8 +16,8 @@ func submitRights(t *testing.T, s *Server, by string, changes ...rbac.Change) {
 	t.Helper()
 	cell, replies := s.defaultCell, make(chan machine.Reply, 1)
 	cell.loop.Post(func() {
-		op := &machine.ChangeRights{By: by, Near: true, Changes: changes}
-		command := machine.Command{AuthRevision: cell.cell.Machine().Rights().AuthRevision(), Op: op}
+		op := &machine.ChangeRights{By: by, IsLocal: true, Changes: changes}
+		command := machine.Command{AuthRevision: cell.cell.Machine().PermissionTable().AuthRevision(), Op: op}
 		cell.cell.SubmitCommand(cell.loop.Now(), command, func(p machine.Reply, err error) {
 			if err != nil {
 				t.Errorf("changing the rights failed: %v", err)

@@ -113,19 +113,19 @@ func (s *cellServer) bootstrapAuth() {
 		return
 	}
 	m := s.cell.Machine()
-	if !m.Rights().Open(int64(m.Now())) {
+	if !m.PermissionTable().Open(int64(m.Now())) {
 		return
 	}
 	s.nextAuthBootstrap = s.loop.Now() + authBootstrapInterval
 	var random [accesstoken.Random]byte
 	_, _ = rand.Read(random[:]) // rand.Read cannot fail
 	token := accesstoken.New(random)
-	op := &machine.ChangeRights{By: rbac.Administrator, Near: true, Changes: []rbac.Change{
+	op := &machine.ChangeRights{By: rbac.Administrator, IsLocal: true, Changes: []rbac.Change{
 		{Item: &rbac.Credential{ID: token.ID(), Identity: rbac.Administrator, Hash: token.Hash()}},
 		{Item: &rbac.Grant{To: rbac.Administrator, Role: "admin"}},
 		{Item: &rbac.Settings{Mode: rbac.On}},
 	}}
-	if m.Rights().Blocked(rbac.Administrator) {
+	if m.PermissionTable().Blocked(rbac.Administrator) {
 		op.Changes = append(op.Changes, rbac.Change{Item: &rbac.Identity{Name: rbac.Administrator}})
 	}
 	// A repeated proposal has no effect, because its authorization is outdated once authentication is enforced.

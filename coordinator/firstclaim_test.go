@@ -63,7 +63,7 @@ func TestAcquireInOpenSessionNeedsLockPermission(t *testing.T) {
 	st := b.loginAs("writer")
 	r = b.sendRequest(st, openWithLock()).GetOpenSession()
 	checkOpenedWithoutClaim(t, r)
-	if n := m.Locks().Waiting(); n != 0 {
+	if n := m.Locks().WaitingCount(); n != 0 {
 		t.Errorf("%d lock requests wait after OpenSession without the permission to lock, want 0", n)
 	}
 	if e := b.sendRequest(st, acquireOf(r.GetSession(), 1, "x")).GetError(); e.GetCode() != api.Code_PERMISSION_DENIED {
@@ -84,7 +84,7 @@ func TestOpenSessionSucceedsButIgnoresInvalidLockRequest(t *testing.T) {
 				t.Fatalf("OpenSession got %v, want a session", r)
 			}
 			checkOpenedWithoutClaim(t, r.GetOpenSession())
-			if n := b.server.cell.Machine().Locks().Locked(); n != 0 {
+			if n := b.server.cell.Machine().Locks().LockedCount(); n != 0 {
 				t.Errorf("%d locks are held after OpenSession with an invalid acquire, want 0", n)
 			}
 		})

@@ -165,14 +165,14 @@ func (b *cellHarness) ChangeMembers(context.Context, raftnode.ChangeRequest) err
 // singleNodeHost is the host of a node without peers.
 type singleNodeHost struct{}
 
-func (singleNodeHost) Floor() int                                  { return 0 }
-func (singleNodeHost) StopDiverged(uint64)                         {}
-func (singleNodeHost) RaiseFloor(int) error                        { return nil }
-func (singleNodeHost) Known(raftnode.NodeID) raftnode.Member       { return raftnode.Member{} }
-func (singleNodeHost) AddressOf(m raftnode.Member) string          { return m.Address }
-func (singleNodeHost) PeerAddresses() []raftnode.AdvertisedAddress { return nil }
-func (singleNodeHost) Moved([]raftnode.AdvertisedAddress) error    { return nil }
-func (singleNodeHost) AwaitsVote() bool                            { return false }
+func (singleNodeHost) Floor() int                                        { return 0 }
+func (singleNodeHost) StopDiverged(uint64)                               {}
+func (singleNodeHost) RaiseFloor(int) error                              { return nil }
+func (singleNodeHost) LookUpNode(raftnode.NodeID) raftnode.Member        { return raftnode.Member{} }
+func (singleNodeHost) AddressOf(m raftnode.Member) string                { return m.Address }
+func (singleNodeHost) PeerAddresses() []raftnode.AdvertisedAddress       { return nil }
+func (singleNodeHost) StoreAddresses([]raftnode.AdvertisedAddress) error { return nil }
+func (singleNodeHost) AwaitsVote() bool                                  { return false }
 func (singleNodeHost) Invite(context.Context, raftnode.GroupID, raftnode.Invitation) (raftnode.Member, error) {
 	return raftnode.Member{}, raftnode.ErrBadChange
 }

@@ -224,7 +224,7 @@ func TestWildcardCertificateAdmitsOnlyPodsOfSameService(t *testing.T) {
 	for name, want := range map[string]bool{"*.conch-nodes.locks.svc": true, "*.wiki.locks.svc": false, "*.locks.svc": false} {
 		certificate, _ := ca.signCertificate(t, &x509.Certificate{DNSNames: []string{name}})
 		state := tls.ConnectionState{PeerCertificates: []*x509.Certificate{certificate}}
-		if err := verifier.VerifyAsker("conch-3", []string{"conch-0.conch-nodes.locks.svc:7754"}, state); (err == nil) != want {
+		if err := verifier.VerifyRequester("conch-3", []string{"conch-0.conch-nodes.locks.svc:7754"}, state); (err == nil) != want {
 			t.Errorf("verifying a certificate for %s returned %v, want it accepted: %t", name, err, want)
 		}
 	}
@@ -272,7 +272,7 @@ func TestNodeChangesItsAddressOnlyWithProofOrUpdatedLists(t *testing.T) {
 				n.start()
 				time.Sleep(20 * time.Second)
 				host := c.nodes[0].host
-				if got := host.AddressOf(host.Known(n.host.Self().Node)); (got == m.Peer) != x.moves {
+				if got := host.AddressOf(host.LookUpNode(n.host.Self().Node)); (got == m.Peer) != x.moves {
 					t.Errorf("n1 knows n3 at %s, want a move to %s: %t", got, m.Peer, x.moves)
 				}
 				if leader := n.Leader(); (leader != "") != x.moves {

@@ -85,7 +85,7 @@ func TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically(t *testing.T) {
 		); r.GetError() != nil {
 			t.Fatalf("ListLocks with the login's token got %v, want no error", r)
 		}
-		return b.server.cell.Machine().Rights().Credential(token.ID()).Expires
+		return b.server.cell.Machine().PermissionTable().Credential(token.ID()).Expires
 	}
 	first := use()
 	for _, x := range []struct {

@@ -13,13 +13,13 @@ func (s *Server) metricsSource() metrics.Node {
 	return metrics.Node{
 		Cluster: s.cfg.Cluster, Name: s.cfg.Name, Version: s.cfg.Version, ID: s.defaultCell.self,
 		DefaultCell: s.defaultCell.metrics,
-		PeerName:    func(id raftnode.NodeID) string { return s.host.Known(id).Name },
+		PeerName:    func(id raftnode.NodeID) string { return s.host.LookUpNode(id).Name },
 		Stats: func() metrics.NodeStats {
 			requests, bytes := s.load.InFlight()
 			return metrics.NodeStats{
 				RequestsInFlight: requests, BytesInFlight: bytes, Damage: s.damage.own.Findings(),
 				ClientPort: s.listener.Stats(), Peers: s.transport.Stats().Peers,
-				IdleEvictions:   s.relief.evictions.Load(),
+				IdleEvictions:   s.reclaimer.evictions.Load(),
 				DroppedLogLines: s.logWriter.Dropped(), CertificateExpiry: s.certificates.Expiries(),
 			}
 		},

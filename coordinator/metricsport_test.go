@@ -23,7 +23,7 @@ func TestMetricsPortServesOnlyMetricsAndProbes(t *testing.T) {
 		s := c.nodes[0].defaultCell
 		s.loop.Do(t.Context(), func() {
 			changes := append(withIdentity("root", "admin"), rbac.Change{Item: &rbac.Settings{Mode: rbac.On}})
-			s.cell.SubmitCommand(s.loop.Now(), machine.Command{Op: &machine.ChangeRights{Near: true, Changes: changes}},
+			s.cell.SubmitCommand(s.loop.Now(), machine.Command{Op: &machine.ChangeRights{IsLocal: true, Changes: changes}},
 				func(p machine.Reply, _ error) { enabled <- p })
 			s.cell.Flush()
 		})

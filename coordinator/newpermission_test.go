@@ -21,7 +21,7 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 		n.missing = nil
 		_ = n.Do(func() {
 			m := n.server.cell.Machine()
-			n.server.cell.SubmitCommand(n.server.loop.Now(), machine.Command{AuthRevision: m.Rights().AuthRevision(),
+			n.server.cell.SubmitCommand(n.server.loop.Now(), machine.Command{AuthRevision: m.PermissionTable().AuthRevision(),
 				Op: &machine.ChangeRights{By: "root", Changes: changes}}, func(p machine.Reply, err error) {
 				if err != nil || p.Code != machine.OK {
 					n.tb.Errorf("the access control change got code %d (%s) and the error %v, want OK", p.Code, p.Message, err)

@@ -62,7 +62,7 @@ func (r *runPlanner) plan(c *service.Call, q *api.PlanRunRequest, record *api.Ke
 		}()
 		done := r.awaitTurn(tenant)
 		defer done()
-		if ctx.Err() != nil || c.Over() {
+		if ctx.Err() != nil || c.IsFinished() {
 			c.Reject(apierror.Stopping())
 			return
 		}

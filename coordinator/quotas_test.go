@@ -18,7 +18,7 @@ import (
 // setQuota sets a quota.
 func (b *cellHarness) setQuota(of string, limits rbac.Amounts) {
 	b.tb.Helper()
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: &rbac.Quota{Of: of, Limits: limits}}}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: &rbac.Quota{Of: of, Limits: limits}}}})
 }
 
 // inVirtualTime runs a test that uses a harness in virtual time. The store's goroutine ends a second after the harness.

@@ -155,7 +155,7 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
-	old := b.server.cell.Machine().Rights().AuthRevision()
+	old := b.server.cell.Machine().PermissionTable().AuthRevision()
 	_ = b.Do(func() { // these commands share one log entry
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{AuthRevision: old,
 			Op: &machine.ChangeRights{By: "root", Changes: []rbac.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
@@ -163,7 +163,7 @@ func TestPendingCommandIsReauthorizedAfterPermissionsShrink(t *testing.T) {
 		b.sendRequest(other, acquireOf(foreign, 1, "y"))
 		b.runQueued()
 	})
-	if now := b.server.cell.Machine().Rights().AuthRevision(); now <= old {
+	if now := b.server.cell.Machine().PermissionTable().AuthRevision(); now <= old {
 		t.Fatalf("revoking a role changed the auth revision from %d to %d, want it to rise", old, now)
 	}
 	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
@@ -247,8 +247,8 @@ func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 		t.Errorf("a remote client that creates the first administrator got code %d (%s), want PermissionDenied that mentions loopback",
 			p.Code, p.Message)
 	}
-	if b.server.cell.Machine().Rights().Mode() != rbac.Off {
-		t.Errorf("after the rejected request, the access control mode is %v, want off", b.server.cell.Machine().Rights().Mode())
+	if b.server.cell.Machine().PermissionTable().Mode() != rbac.Off {
+		t.Errorf("after the rejected request, the access control mode is %v, want off", b.server.cell.Machine().PermissionTable().Mode())
 	}
 	b.stopAndCheck()
 }

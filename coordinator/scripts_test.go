@@ -95,7 +95,7 @@ func newScriptRunner(t *testing.T, mode rbac.Mode, queue int) *scriptRunner {
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", "client"), withIdentity("other", "client"))
 	s.mustApplyOp(&machine.ChangeRights{
 		By:      rbac.Anonymous,
-		Near:    true,
+		IsLocal: true,
 		Changes: append(changes, rbac.Change{Item: &rbac.Settings{Mode: mode}}),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -217,7 +217,7 @@ func (s *scriptRunner) runStep(t *testing.T, d *datadriven.TestData) {
 			if s.leader == 1 {
 				s.server.cell.Lead(2)
 			} else {
-				s.server.cell.Unlead(s.leader)
+				s.server.cell.StepDown(s.leader)
 			}
 		})
 	case "report":

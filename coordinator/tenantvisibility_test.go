@@ -77,7 +77,7 @@ func TestTenantStatusShowsOnlyOwnResources(t *testing.T) {
 func TestStatusWarnsOnlyTheIdentityThatUsedUpPerIdentityQuota(t *testing.T) {
 	b := newTenantHarness(t)
 	each := &rbac.Quota{Of: "tenant/", Each: rbac.Amounts{rbac.OpenSessions: 1}}
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: each}}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: each}}})
 	b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 60_000, Opener: "tenant/a"})
 	var streams []*stream
 	for who, want := range map[string]string{"tenant/a": "tenant/a 1 of 1", "tenant/b": "", "root": ""} {

@@ -17,7 +17,7 @@ func TestStatusNamesExpiringAccessTokens(t *testing.T) {
 		b := newAuthHarness(t, rbac.On, "client")
 		time.Sleep(time.Minute) // the next entry updates the cell's wall time
 		for _, who := range []string{"job", "idle"} {
-			b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: &rbac.Credential{
+			b.mustApplyOp(&machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: &rbac.Credential{
 				ID: tokenOf(who).ID(), Identity: who, Hash: tokenOf(who).Hash(), Expires: time.Hour.Microseconds(),
 			}}}})
 		}

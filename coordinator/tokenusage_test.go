@@ -60,7 +60,7 @@ func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
 				}
 				b.mustApplyOp(&machine.ChangeRights{
 					By:      "root",
-					Near:    true,
+					IsLocal: true,
 					Changes: []rbac.Change{{Item: &rbac.Credential{ID: tokenOf("me").ID()}, Remove: true}},
 				})
 				if u := b.server.cell.Machine().LastUse(tokenOf("me").ID()); u != (machine.Use{}) {

@@ -36,7 +36,7 @@ func (h *uploadHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.onStored()
-	httpjson.Plain.Answer(w, stored)
+	httpjson.Plain.Respond(w, stored)
 }
 
 // spooledBody is a request body that is copied to a file, so its bytes do not count toward the connection's memory limit.

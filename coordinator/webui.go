@@ -45,13 +45,13 @@ func newWebUI(ctx context.Context, c *cellServer) *webui.UI {
 			return nil
 		},
 		Part: func(r *http.Request) *webui.Part { return c.visiblePart(c.senderOf(r)) },
-		See:  c.authorizeView, Shows: func(r *http.Request, view string) bool {
+		See:  c.authorizeView, MayView: func(r *http.Request, view string) bool {
 			return c.auth.Allows(c.senderOf(r), permissionsForView(view)...)
 		},
 		Offers: func(r *http.Request, view string) bool {
 			return c.auth.Allows(c.senderOf(r), permissionsForView(view)...) || c.seesPartOf(r, view)
 		},
-		May: c.mayPerformAction, Who: c.viewerIdentity, Context: ctx,
+		May: c.mayPerformAction, Identity: c.viewerIdentity, Context: ctx,
 	})
 }
 
@@ -62,7 +62,7 @@ func (s *cellServer) visiblePart(c *authn.Caller) *webui.Part {
 		return nil
 	}
 	t := s.auth.Table()
-	held := c.Under(t, s.auth.Now()).Held
+	held := c.Authenticate(t, s.auth.Now()).Permissions
 	observes := func(k rbac.Kind) webui.Among {
 		return webui.Among{Has: func(name string) bool {
 			return held.May(rbac.Need{Kind: k, Verb: rbac.Observe, Names: rbac.Exactly(name)})
@@ -97,7 +97,7 @@ func (s *cellServer) authorizeView(r *http.Request, view string) *api.Error {
 
 // seesPartOf reports whether the sender of a request may open a view that shows only what the sender may see.
 func (s *cellServer) seesPartOf(r *http.Request, view string) bool {
-	held := s.auth.Resolve(s.senderOf(r)).Held
+	held := s.auth.Resolve(s.senderOf(r)).Permissions
 	switch {
 	case view == webui.KeysView:
 		return held.Some(rbac.ToAll(rbac.Keys, rbac.Read))
@@ -140,7 +140,7 @@ func (s *cellServer) viewerIdentity(r *http.Request) string {
 // mayPerformAction reports whether the sender of a request may perform an action. It runs on the loop.
 func (s *cellServer) mayPerformAction(r *http.Request, a webui.Action, name string) bool {
 	m := s.cell.Machine()
-	p := service.PrincipalOf(s.senderOf(r), m.Rights(), int64(m.Now()))
+	p := service.PrincipalOf(s.senderOf(r), m.PermissionTable(), int64(m.Now()))
 	if !p.Mode.Enforced() {
 		return true
 	}

@@ -48,8 +48,8 @@ type writeProof struct {
 }
 
 type peerContact struct {
-	node    string
-	heardAt time.Duration
+	node          string
+	lastContactAt time.Duration
 }
 
 // recordProgress completes the proof in progress once the replica has synced and applied a new entry.
@@ -105,7 +105,7 @@ func (s *cellServer) requestWriteProof() *api.WriteProof {
 	}
 	result.SyncedAgeMs = ageMillis(proof.syncedAt)
 	for _, c := range proof.contacts {
-		result.Contacts = append(result.Contacts, &api.PeerContact{Node: c.node, AgeMs: ageMillis(c.heardAt)})
+		result.Contacts = append(result.Contacts, &api.PeerContact{Node: c.node, AgeMs: ageMillis(c.lastContactAt)})
 	}
 	return result
 }

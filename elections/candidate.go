@@ -82,15 +82,15 @@ type Candidate struct {
 	*locks.Claim
 	Election locks.Name
 	Terms
-	Stood sessions.Time // cluster time at which the candidate joined the election
-	Began sessions.Time // cluster time at which the candidate became leader; 0 while it waits
+	CampaignedAt sessions.Time // cluster time at which the candidate joined the election
+	ElectedAt    sessions.Time // cluster time at which the candidate became leader; 0 while it waits
 
 	challengerIndex int32 // index in the election's heap of challengers; -1 if not in the heap
 }
 
 // Effective returns the candidate's priority at now, including one point for each whole aging interval that it has waited.
 func (c *Candidate) Effective(now sessions.Time) int {
-	return c.Priority + int((now-c.Stood)/c.Aging)
+	return c.Priority + int((now-c.CampaignedAt)/c.Aging)
 }
 
 // rankOf returns a candidate's queue rank, computed from its priority and the time at which it joined. The lowest rank goes
@@ -122,7 +122,7 @@ func (c *Candidate) appendRow(b, claim []byte) []byte {
 	b = append(b, rowVersion)
 	b = record.AppendString(b, claim)
 	b = c.Terms.append(b)
-	return record.AppendInt(b, c.Stood)
+	return record.AppendInt(b, c.CampaignedAt)
 }
 
 // readRow decodes a row written by appendRow. It returns the embedded claim still encoded.
@@ -132,7 +132,7 @@ func readRow(row []byte) (c *Candidate, claim []byte, err error) {
 		r.Fail("version %d of a candidate: %d is known", v, rowVersion)
 	}
 	claim = r.Bytes()
-	c = &Candidate{Terms: readTerms(r), Stood: readTime(r), challengerIndex: -1}
+	c = &Candidate{Terms: readTerms(r), CampaignedAt: readTime(r), challengerIndex: -1}
 	return c, claim, r.Done()
 }
 

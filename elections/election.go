@@ -37,8 +37,8 @@ func (e *Election) Term() uint64 { return e.term }
 // Leader returns the leader; nil during a delay.
 func (e *Election) Leader() *Candidate { return e.leader }
 
-// Waiting returns the number of waiting candidates, without the candidates that are set aside.
-func (e *Election) Waiting() int { return e.lock.Waiting() }
+// WaitingCount returns the number of waiting candidates, without the candidates that are set aside.
+func (e *Election) WaitingCount() int { return e.lock.WaitingCount() }
 
 // First is the claim of the first candidate in the queue, nil when none waits.
 func (e *Election) First() *locks.Claim { return e.lock.First() }
@@ -68,14 +68,14 @@ func (e *Election) topChallenger() *Candidate {
 func (e *Election) Record() Record {
 	held := e.lock.Record()
 	r := Record{
-		Term:     e.term,
-		Token:    held.Token,
-		Last:     held.Last,
-		Ended:    len(held.Ended) > 0,
-		Delayed:  held.Delayed,
-		Surplus:  held.Surplus,
-		Stopping: held.Stopping,
-		Heir:     e.successor,
+		Term:      e.term,
+		Token:     held.Token,
+		Last:      held.Last,
+		Ended:     len(held.Ended) > 0,
+		Delayed:   held.Delayed,
+		Surplus:   held.Surplus,
+		Stopping:  held.Stopping,
+		Successor: e.successor,
 	}
 	if e.unusedTenure.Token > held.Last.Token {
 		found := held.Last
@@ -84,7 +84,7 @@ func (e *Election) Record() Record {
 	if c := e.leader; c != nil {
 		r.Leader = &Leader{
 			Claim: c.ID, Order: c.Order, Revision: c.Revision, Since: c.Since, Labels: c.Labels, Value: c.Value,
-			Delay: c.Delay, Hold: c.Hold, Terms: c.Terms, Stood: c.Stood, Began: c.Began,
+			Delay: c.Delay, Hold: c.Hold, Terms: c.Terms, CampaignedAt: c.CampaignedAt, ElectedAt: c.ElectedAt,
 		}
 	}
 	return r

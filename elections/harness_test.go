@@ -376,7 +376,7 @@ func (w *modelHarness) checkState() {
 		}
 		got, want := fmt.Sprint(e.Term(), e.Record().Delayed), fmt.Sprint(m.term, m.delayed)
 		if l := e.Leader(); l != nil {
-			got += fmt.Sprint(l.ID, l.Token, l.Began, l.Deadline, l.Delay, l.Predecessor, string(l.Value))
+			got += fmt.Sprint(l.ID, l.Token, l.ElectedAt, l.Deadline, l.Delay, l.Predecessor, string(l.Value))
 		}
 		if l := m.leader; l != nil {
 			want += fmt.Sprint(l.ID, l.token, l.began, l.deadline, l.Delay, l.predecessor, string(l.Value))
@@ -386,7 +386,7 @@ func (w *modelHarness) checkState() {
 		}
 		var queue, expected []string
 		w.table.Candidates(e.Name, func(c *Candidate) bool {
-			queue = append(queue, fmt.Sprint(c.ID, w.table.Position(c), c.Deadline, c.Stood, c.Terms))
+			queue = append(queue, fmt.Sprint(c.ID, w.table.Position(c), c.Deadline, c.CampaignedAt, c.Terms))
 			return true
 		})
 		for i, c := range w.model.sortedWaiters(n) {

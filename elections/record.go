@@ -25,8 +25,8 @@ type Record struct {
 	Surplus sessions.Duration // the part of the delay that is due only to a minimum hold time, which an operator can end
 	// Stopping is when the last leader gives up its place as a [locks.LostGrant], or 0. It is only for display, because the record
 	// is not rewritten if that happens earlier.
-	Stopping sessions.Time
-	Heir     locks.ClaimID // the candidate that leads after the delay if it still waits; zero means the head of the queue
+	Stopping  sessions.Time
+	Successor locks.ClaimID // the candidate that leads after the delay if it still waits; zero means the head of the queue
 }
 
 // Leader describes the current leader in the stored record of an election.
@@ -41,7 +41,7 @@ type Leader struct {
 	Hold     *locks.Hold       // minimum and maximum time as leader; nil for no limits
 	Identity string            // identity that opened the session; empty if unknown, as always below level 4
 	Terms
-	Stood, Began sessions.Time
+	CampaignedAt, ElectedAt sessions.Time
 }
 
 // Predecessor returns the predecessor of the leader, or of the next leader if there is none.
@@ -105,8 +105,8 @@ func (r *Record) Append(b []byte) []byte {
 		b = l.Labels.Append(b)
 		b = record.AppendString(b, l.Value)
 		b = l.Terms.append(b)
-		b = record.AppendInt(b, l.Stood)
-		b = record.AppendInt(b, l.Began)
+		b = record.AppendInt(b, l.CampaignedAt)
+		b = record.AppendInt(b, l.ElectedAt)
 	}
 	b = r.Last.Append(b)
 	b = record.AppendBool(b, r.Ended)
@@ -119,8 +119,8 @@ func (r *Record) Append(b []byte) []byte {
 		}
 	default:
 		b = record.AppendInt(b, r.Delayed)
-		b = record.AppendUint(b, r.Heir.Session)
-		b = record.AppendUint(b, r.Heir.Sequence)
+		b = record.AppendUint(b, r.Successor.Session)
+		b = record.AppendUint(b, r.Successor.Sequence)
 	}
 	return record.AppendBlock(b, r.encodeFields())
 }
@@ -135,8 +135,9 @@ func (r *Record) encodeFields() (block []byte) {
 		block = record.AppendField(block, record.PassedOn, r.PassedOn.Append(nil))
 	}
 	block = locks.AppendStopping(block, r.Stopping)
-	if r.Stopping != 0 && r.Delayed == 0 && r.Heir != (locks.ClaimID{}) {
-		block = record.AppendField(block, record.Heir, record.AppendUint(record.AppendUint(nil, r.Heir.Session), r.Heir.Sequence))
+	if r.Stopping != 0 && r.Delayed == 0 && r.Successor != (locks.ClaimID{}) {
+		successor := record.AppendUint(record.AppendUint(nil, r.Successor.Session), r.Successor.Sequence)
+		block = record.AppendField(block, record.DesignatedSuccessor, successor)
 	}
 	return block
 }
@@ -152,8 +153,8 @@ func (rec *Record) readField(f record.Field, value *record.Reader) bool {
 		rec.PassedOn = &found
 	case f == record.Stopping && rec.Leader == nil:
 		rec.Stopping = readTime(value)
-	case f == record.Heir && rec.Stopping != 0:
-		rec.Heir = locks.ClaimID{Session: sessions.ID(value.Uint()), Sequence: sessions.Sequence(value.Uint())}
+	case f == record.DesignatedSuccessor && rec.Stopping != 0:
+		rec.Successor = locks.ClaimID{Session: sessions.ID(value.Uint()), Sequence: sessions.Sequence(value.Uint())}
 	default:
 		return false
 	}
@@ -174,7 +175,7 @@ func ReadRecord(data []byte) (Record, error) {
 		l.Labels = sessions.ReadLabels(r)
 		l.Value = r.String()
 		l.Terms = readTerms(r)
-		l.Stood, l.Began = readTime(r), readTime(r)
+		l.CampaignedAt, l.ElectedAt = readTime(r), readTime(r)
 		rec.Leader = l
 	}
 	rec.Last = locks.ReadTenure(r)
@@ -213,5 +214,5 @@ func (rec *Record) readDelay(r *record.Reader, version byte) {
 	if rec.Delayed == 0 || version == holdVersion {
 		r.Fail("an election without a leader and without a delay has a version with one")
 	}
-	rec.Heir = locks.ClaimID{Session: sessions.ID(r.Uint()), Sequence: sessions.Sequence(r.Uint())}
+	rec.Successor = locks.ClaimID{Session: sessions.ID(r.Uint()), Sequence: sessions.Sequence(r.Uint())}
 }

@@ -123,7 +123,7 @@ func (c *storedTable) restoreTable(limits locks.Limits) (*Table, error) {
 			return nil, err
 		}
 	}
-	return t, r.Finish(c.table.Order())
+	return t, r.Finish(c.table.LastOrder())
 }
 
 func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
@@ -327,8 +327,8 @@ func formatRecord(n locks.Name, data []byte) string {
 	if r.Delayed != 0 {
 		out += fmt.Sprintf(" until %d", r.Delayed/sessions.Millisecond)
 	}
-	if r.Heir.Session != 0 {
-		out += fmt.Sprintf(", then session %d, claim %d", r.Heir.Session, r.Heir.Sequence)
+	if r.Successor.Session != 0 {
+		out += fmt.Sprintf(", then session %d, claim %d", r.Successor.Session, r.Successor.Sequence)
 	}
 	if r.Ended {
 		out += fmt.Sprintf("; session %d with token %d %v, %q", r.Last.Session, r.Last.Token, r.Last.Ended, r.Last.Value)

@@ -29,8 +29,8 @@ func Unchanged(key string, revision uint64) *api.Compare {
 	return &api.Compare{Target: api.Compare_MOD, Key: []byte(key), Number: revision}
 }
 
-// Holds returns a comparison that holds if a token belongs to a current grant of a lock.
-func Holds(lock string, token uint64) *api.Compare {
+// TokenIsCurrent returns a comparison that holds if a token belongs to a current grant of a lock.
+func TokenIsCurrent(lock string, token uint64) *api.Compare {
 	return &api.Compare{Target: api.Compare_HELD_LOCK, Key: []byte(lock), Number: token}
 }
 

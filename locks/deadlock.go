@@ -85,7 +85,7 @@ func (t *Table) Awaited(holder *Claim, limit int) (l []Wait) {
 		if i+s.refs.countNewer(c.Order, maxScannedClaims) >= maxScannedClaims {
 			break
 		}
-		if !c.Granted() && c.First() != holder.First() {
+		if !c.Granted() && c.FirstName() != holder.FirstName() {
 			l = append(l, Wait{Claim: c})
 		}
 	}

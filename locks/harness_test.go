@@ -298,7 +298,7 @@ func (w *modelHarness) endDelay() {
 	if w.broken == nil || !w.broken.Sole() {
 		return
 	}
-	n, m := w.broken.First(), &w.model
+	n, m := w.broken.FirstName(), &w.model
 	want := m.delayed[n] != 0 && m.last[n].Token == w.broken.Token
 	token := w.table.FirstToken(n, w.broken.Token+Token(rapid.IntRange(0, w.broken.Tokens()-1).Draw(w.t, "of the block")))
 	if ended := w.table.EndDelay(w.nextStep(), n, token); ended != want {
@@ -480,7 +480,7 @@ func (w *modelHarness) compareTable(t *Table) {
 
 func (w *modelHarness) restoreTable() {
 	w.table.Flush(&w.sink)
-	t, err := w.sink.restoreTable(testLimits, w.table.Order(), &w.token)
+	t, err := w.sink.restoreTable(testLimits, w.table.LastOrder(), &w.token)
 	if err != nil {
 		w.t.Fatal(err)
 	}

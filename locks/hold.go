@@ -14,8 +14,8 @@ type Hold struct {
 	Min sessions.Duration
 	// Max is the maximum hold time, after which the cell ends the grant. 0 means no maximum.
 	Max sessions.Duration
-	// Began is the cluster time of the grant.
-	Began sessions.Time
+	// GrantedAt is the cluster time of the grant.
+	GrantedAt sessions.Time
 }
 
 // Ends returns when the maximum hold time expires, or 0 if there is no maximum.
@@ -23,7 +23,7 @@ func (h *Hold) Ends() sessions.Time {
 	if h == nil || h.Max == 0 {
 		return 0
 	}
-	return h.Began + h.Max
+	return h.GrantedAt + h.Max
 }
 
 // MaxHold is the longest Hold.Max. The longest Hold.Min is MaxDelay.
@@ -49,7 +49,7 @@ func (t *Table) startHoldTimer(at Step, c *Claim) {
 	if c.Hold == nil {
 		return
 	}
-	c.Hold.Began = at.Now
+	c.Hold.GrantedAt = at.Now
 	if c.Hold.Max > 0 {
 		c.Deadline = at.Now + c.Hold.Max
 		t.deadlines.Push(c)
@@ -61,7 +61,7 @@ func (t *Table) startHoldTimer(at Step, c *Claim) {
 func (c *Claim) closedUntil(at Step, why EndReason) (until sessions.Time) {
 	until = c.lockDelayEnd(at, why)
 	if c.Hold != nil && why != Broken {
-		until = max(until, c.Hold.Began+c.Hold.Min)
+		until = max(until, c.Hold.GrantedAt+c.Hold.Min)
 	}
 	return until
 }
@@ -100,17 +100,17 @@ const hasHoldBit = 0x80
 func (h *Hold) Append(b []byte) []byte {
 	b = record.AppendInt(b, h.Min)
 	b = record.AppendInt(b, h.Max)
-	return record.AppendInt(b, h.Began)
+	return record.AppendInt(b, h.GrantedAt)
 }
 
 // ReadHold decodes limits that were encoded by [Hold.Append].
 func ReadHold(r *record.Reader) *Hold {
-	h := &Hold{Min: readDuration(r), Max: readDuration(r), Began: readDuration(r)}
+	h := &Hold{Min: readDuration(r), Max: readDuration(r), GrantedAt: readDuration(r)}
 	if err := CheckHold(h.Min, h.Max); err != nil {
 		r.Fail("%v", err)
 	}
-	if h.Began < 0 || h.Began > maxTime {
-		r.Fail("a grant at cluster time %d: 0 to %d are known", h.Began, int64(maxTime))
+	if h.GrantedAt < 0 || h.GrantedAt > maxTime {
+		r.Fail("a grant at cluster time %d: 0 to %d are known", h.GrantedAt, int64(maxTime))
 	}
 	return h
 }

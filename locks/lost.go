@@ -32,11 +32,11 @@ type LostGrant struct {
 
 // HolderSession is what a LostGrant keeps of its session, which may have ended.
 type HolderSession struct {
-	Session  sessions.ID
-	Owner    string
-	Nonce    sessions.Nonce
-	Heard    sessions.Time // when the session was last renewed
-	Deadline sessions.Time // until when the holder may believe in its grant
+	Session   sessions.ID
+	Owner     string
+	Nonce     sessions.Nonce
+	RenewedAt sessions.Time // when the session was last renewed
+	Deadline  sessions.Time // until when the holder may believe in its grant
 
 	DisconnectedAt sessions.Time // as in [sessions.Session]
 }
@@ -272,7 +272,7 @@ func (s HolderSession) Append(b []byte) []byte {
 	b = record.AppendUint(b, s.Session)
 	b = record.AppendString(b, s.Owner)
 	b = record.AppendString(b, s.Nonce[:])
-	b = record.AppendInt(b, s.Heard)
+	b = record.AppendInt(b, s.RenewedAt)
 	b = record.AppendInt(b, s.Deadline)
 	return record.AppendBlock(b, sessions.AppendDisconnected(nil, s.DisconnectedAt))
 }
@@ -281,7 +281,7 @@ func (s HolderSession) Append(b []byte) []byte {
 func ReadHolderSession(r *record.Reader) HolderSession {
 	s := HolderSession{Session: sessions.ID(r.Uint()), Owner: r.String()}
 	copy(s.Nonce[:], r.Bytes())
-	s.Heard, s.Deadline = readDuration(r), readDuration(r)
+	s.RenewedAt, s.Deadline = readDuration(r), readDuration(r)
 	if r.Len() > 0 {
 		r.Block(func(f record.Field, value *record.Reader) bool {
 			if f == record.Disconnected {

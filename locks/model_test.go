@@ -367,8 +367,9 @@ func TestLockRecordWithMaximumHoldersAndLabelsStaysWithin900KiB(t *testing.T) {
 		if l0.Holders() > MaxHolders {
 			t.Fatalf("with %d labels the lock has %d holders, want at most %d", labels, l0.Holders(), MaxHolders)
 		}
-		if l0.Holders()+l0.Waiting() != many {
-			t.Fatalf("with %d labels the lock has %d holders and %d waiters, want %d in total", labels, l0.Holders(), l0.Waiting(), many)
+		if l0.Holders()+l0.WaitingCount() != many {
+			t.Fatalf("with %d labels the lock has %d holders and %d waiters, want %d in total",
+				labels, l0.Holders(), l0.WaitingCount(), many)
 		}
 		if labels == 0 && l0.Holders() != MaxHolders {
 			t.Fatalf("without labels the lock has %d holders, want %d", l0.Holders(), MaxHolders)

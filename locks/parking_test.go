@@ -27,7 +27,7 @@ func newStoredTable(awake int) *storedTable {
 }
 
 func (s *storedTable) restore(t *testing.T) {
-	restored, err := s.sink.restoreTable(parkingLimits, s.Order(), &s.token)
+	restored, err := s.sink.restoreTable(parkingLimits, s.LastOrder(), &s.token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,9 +45,9 @@ func (s *storedTable) mustClaim(t *testing.T, id ClaimID, n Name) *Claim {
 
 // describe returns everything that a reader can learn about the table.
 func (s *storedTable) describe() []string {
-	lines := []string{fmt.Sprint(s.Len(), s.Locked(), s.Waiting())}
+	lines := []string{fmt.Sprint(s.Len(), s.LockedCount(), s.WaitingCount())}
 	for _, n := range s.Names(func(Name) bool { return true }) {
-		lines = append(lines, fmt.Sprint(n, s.Get(n).Record(), s.Get(n).Waiting()))
+		lines = append(lines, fmt.Sprint(n, s.Get(n).Record(), s.Get(n).WaitingCount()))
 	}
 	for id := range sessions.ID(3) {
 		lines = append(lines, fmt.Sprint(s.Items(id), s.HeldBy(id), len(s.Oldest(id, 5))))
@@ -72,7 +72,7 @@ func (s *storedTable) randomStep(seed, number uint64) (err error) {
 	case action < 100 && chosen != nil:
 		s.Cancel(at, chosen)
 	case action < 150 && chosen != nil:
-		_, err = s.Release(at, session, chosen.First(), chosen.Token)
+		_, err = s.Release(at, session, chosen.FirstName(), chosen.Token)
 	case action < 200 && chosen != nil && chosen.Granted():
 		s.SetValue(chosen, fmt.Sprint(number))
 	default:
@@ -105,7 +105,7 @@ func TestParkingChangesNoResult(t *testing.T) {
 			if number%100 == 0 {
 				compareTables(t, parking, plain)
 			}
-			mostParked = max(mostParked, parking.Parked())
+			mostParked = max(mostParked, parking.ParkedCount())
 		}
 		if mostParked < 2*maxRefsPerPage {
 			t.Errorf("seed %d parked at most %d locks, want at least %d", seed, mostParked, 2*maxRefsPerPage)
@@ -115,7 +115,7 @@ func TestParkingChangesNoResult(t *testing.T) {
 
 func compareTables(t *testing.T, parking, plain *storedTable) {
 	t.Helper()
-	parked := parking.Parked()
+	parked := parking.ParkedCount()
 	if err := parking.Check(0, func(sessions.ID) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
@@ -125,8 +125,8 @@ func compareTables(t *testing.T, parking, plain *storedTable) {
 	if got, want := parking.describe(), plain.describe(); !slices.Equal(got, want) {
 		t.Fatalf("the parking table reads as\n%q, want\n%q", got, want)
 	}
-	if parking.Parked() != parked {
-		t.Fatalf("%d locks are parked after reading all locks, want %d as before", parking.Parked(), parked)
+	if parking.ParkedCount() != parked {
+		t.Fatalf("%d locks are parked after reading all locks, want %d as before", parking.ParkedCount(), parked)
 	}
 }
 
@@ -135,8 +135,8 @@ func TestLockIsParkedWheneverItIsQuiet(t *testing.T) {
 	expect := func(when string, want int) {
 		t.Helper()
 		s.Flush(&s.sink)
-		if s.Parked() != want {
-			t.Errorf("%s, %d locks are parked, want %d", when, s.Parked(), want)
+		if s.ParkedCount() != want {
+			t.Errorf("%s, %d locks are parked, want %d", when, s.ParkedCount(), want)
 		}
 	}
 	s.mustClaim(t, ClaimID{1, 1}, "a")
@@ -154,7 +154,7 @@ func TestLockIsParkedWheneverItIsQuiet(t *testing.T) {
 	s.ExtendDelays(2, sessions.Second)
 	s.EndSession(Step{}, 2, Ended, math.MaxInt)
 	expect("during the lock delay", 0)
-	if until := s.Get("a").Delayed(); until != sessions.Second {
+	if until := s.Get("a").DelayedUntil(); until != sessions.Second {
 		t.Errorf("the extended lock delay ends at %d, want %d", until, sessions.Second)
 	}
 }

@@ -83,7 +83,7 @@ func (w *modelHarness) grantInModel() (granted []ClaimID) {
 			w.t.Fatalf("lock request %v, whose caller holds the tokens %v, overtook a waiter that they do not block, want it to wait",
 				next.ID, next.Under)
 		}
-		w.model.grantClaim(next, got.First(), w.now)
+		w.model.grantClaim(next, got.FirstName(), w.now)
 		granted = append(granted, next.ID)
 	}
 }
@@ -163,7 +163,7 @@ func TestNestedLockRequestOvertakesLongQueueBlockedByItsOuterLock(t *testing.T) 
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}
 	sink := recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}}
 	claim := func(under *Claim, names ...Name) (*Claim, error) {
-		q := Request{ID: ClaimID{1, sessions.Sequence(table.Order() + 1)}}
+		q := Request{ID: ClaimID{1, sessions.Sequence(table.LastOrder() + 1)}}
 		for _, n := range names {
 			q.Items = append(q.Items, Item{Name: n})
 		}

@@ -83,8 +83,8 @@ func (w *queueHarness) compareGrants() {
 		if want != nil && want.id != l.Holder().ID {
 			w.t.Fatalf("lock %q is held by request %v, but the model expects %v", n, l.Holder().ID, want.id)
 		}
-		if l.Waiting() != len(w.queues[n]) {
-			w.t.Fatalf("lock %q has %d waiters, but the model expects %d", n, l.Waiting(), len(w.queues[n]))
+		if l.WaitingCount() != len(w.queues[n]) {
+			w.t.Fatalf("lock %q has %d waiters, but the model expects %d", n, l.WaitingCount(), len(w.queues[n]))
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (w *queueHarness) restoreTable() {
 			w.t.Fatal(err)
 		}
 	}
-	if err := r.Finish(w.table.Order()); err != nil {
+	if err := r.Finish(w.table.LastOrder()); err != nil {
 		w.t.Fatal(err)
 	}
 	w.table = t
@@ -350,15 +350,15 @@ func TestCostOfQueuePositionIndexStaysWithinMemoryAndAllocationLimits(t *testing
 		i++
 	}), 0)
 
-	for l.Waiting() >= maxLinearScan/2 {
+	for l.WaitingCount() >= maxLinearScan/2 {
 		if l.positions == nil {
-			t.Fatalf("a queue of %d waiters has no position index, want one down to %d waiters", l.Waiting(), maxLinearScan/2)
+			t.Fatalf("a queue of %d waiters has no position index, want one down to %d waiters", l.WaitingCount(), maxLinearScan/2)
 		}
 		table.Cancel(Step{}, l.Holder())
 		table.Flush(discardSink{})
 	}
 	if l.positions != nil {
-		t.Errorf("a queue of %d waiters still has a position index, want none below %d", l.Waiting(), maxLinearScan/2)
+		t.Errorf("a queue of %d waiters still has a position index, want none below %d", l.WaitingCount(), maxLinearScan/2)
 	}
 	runtime.KeepAlive(waiters)
 }

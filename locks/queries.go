@@ -47,14 +47,14 @@ func (t *Table) Oldest(id sessions.ID, items int) (l []*Claim) {
 	return l
 }
 
-// Order returns the Claim.Order of the most recently accepted claim.
-func (t *Table) Order() uint64 { return t.lastOrder }
+// LastOrder returns the Claim.Order of the most recently accepted claim.
+func (t *Table) LastOrder() uint64 { return t.lastOrder }
 
-// Locked is how many locks have holders.
-func (t *Table) Locked() int { return t.lockedCount }
+// LockedCount is how many locks have holders.
+func (t *Table) LockedCount() int { return t.lockedCount }
 
-// Waiting is how many claims wait in all queues.
-func (t *Table) Waiting() int { return t.waitingCount }
+// WaitingCount is how many claims wait in all queues.
+func (t *Table) WaitingCount() int { return t.waitingCount }
 
 // Names returns the sorted names of the locks for which keep returns true. It scans the whole table.
 func (t *Table) Names(keep func(Name) bool) []Name {

@@ -65,7 +65,7 @@ func (t *Table) checkRequest(q Request, yields bool) error {
 		if q.Try && !yields && !t.available(&q, it) {
 			return t.newRejection(l, ErrHeld, "")
 		}
-		if n := l.Waiting() + l.Aside(); n >= t.limits.Waiters {
+		if n := l.WaitingCount() + l.Aside(); n >= t.limits.Waiters {
 			r := t.newRejection(l, ErrTooMany, fmt.Sprintf("has %d waiters, which is the limit", n))
 			r.Number, r.Limit = uint64(n), uint64(t.limits.Waiters)
 			return r
@@ -105,7 +105,7 @@ func newDeadlockError(cycle []Link) *Rejection {
 }
 
 func (t *Table) newRejection(l *Lock, err error, what string) *Rejection {
-	r := &Rejection{Err: err, Name: l.Name, Position: l.Waiting() + 1}
+	r := &Rejection{Err: err, Name: l.Name, Position: l.WaitingCount() + 1}
 	if len(l.holders) > 0 {
 		c := l.holders[0].claim
 		r.Holder, r.Token, r.Since, r.Labels = c.ID.Session, c.Token, c.Since, c.Labels

@@ -157,7 +157,7 @@ func (r *Restorer) Finish(order uint64) error {
 	var several []*Lock
 	for _, c := range r.held {
 		if c.Hold != nil && c.Hold.Max > 0 {
-			c.Deadline = c.Hold.Began + c.Hold.Max
+			c.Deadline = c.Hold.GrantedAt + c.Hold.Max
 			t.deadlines.Push(c)
 		}
 		for i := range c.parts {

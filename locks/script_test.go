@@ -133,7 +133,7 @@ func (s *script) runDirective(d *datadriven.TestData) string {
 			s.printChanges(add)
 		}
 	case "restore":
-		t, err := s.sink.restoreTable(scriptLimits, s.table.Order(), &s.token)
+		t, err := s.sink.restoreTable(scriptLimits, s.table.LastOrder(), &s.token)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -194,7 +194,7 @@ func parseItem(s string) Item {
 }
 
 func (s *script) printTable(add func(string, ...any)) {
-	add("%d held, %d waiting", s.table.Locked(), s.table.Waiting())
+	add("%d held, %d waiting", s.table.LockedCount(), s.table.WaitingCount())
 	for _, n := range s.table.Names(func(Name) bool { return true }) {
 		l := s.table.Get(n)
 		line := fmt.Sprintf("%s:", n)
@@ -205,8 +205,8 @@ func (s *script) printTable(add func(string, ...any)) {
 			line += fmt.Sprintf(" awaited by %d/%d (%v)", c.ID.Session, c.ID.Sequence, it.Mode)
 			return true
 		})
-		if l.Delayed() != 0 {
-			line += fmt.Sprintf(" delayed until %d", l.Delayed())
+		if l.DelayedUntil() != 0 {
+			line += fmt.Sprintf(" delayed until %d", l.DelayedUntil())
 		}
 		add("%s", line)
 	}

@@ -25,9 +25,9 @@ type AdvertisedAddress struct {
 	Start         uint32 // how often the node has started; an address with a higher count is newer
 }
 
-// Moved durably stores newer addresses of other nodes. A node that was offline thereby learns of members that were added
+// StoreAddresses durably stores newer addresses of other nodes. A node that was offline thereby learns of members that were added
 // meanwhile, and connects to them.
-func (h *Host) Moved(nodes []AdvertisedAddress) error {
+func (h *Host) StoreAddresses(nodes []AdvertisedAddress) error {
 	changed := false
 	for _, n := range nodes {
 		w := storedAddress{n.Name, n.Address, n.Start}

@@ -61,8 +61,8 @@ type HostConfig struct {
 	Contacts []Member
 	// Joins makes a node without data request to be added if the configured nodes already form a cluster.
 	Joins bool
-	// AsksToJoin, if not nil, is called repeatedly while another node requests to be added. It must not block.
-	AsksToJoin func(group GroupID, name, address string)
+	// OnJoinRequest, if not nil, is called repeatedly while another node requests to be added. It must not block.
+	OnJoinRequest func(group GroupID, name, address string)
 	// Transport creates the transport that connects to the other nodes.
 	Transport NewTransport
 	// Now reads a monotonic clock with an arbitrary origin. The default is the system clock.

@@ -79,7 +79,7 @@ func (s *nodeStorage) openAll(told func()) error {
 	}
 	s.machine, s.begun = &recordingMachine{}, s.dir.cellInitialized("g")
 	s.replica, err = NewReplica(ReplicaConfig{
-		Cluster: 7, Group: 1, Node: 1, FS: s.fs, Dir: crashDir + "/cells/g", Begun: s.begun,
+		Cluster: 7, Group: 1, Node: 1, FS: s.fs, Dir: crashDir + "/cells/g", HadData: s.begun,
 		Initial: []Member{{ID: 1, Name: "n1", Address: "n1:1"}}, Machine: s.machine, Outbox: &simNode{c: &simCluster{t: s.t}, id: 1},
 		Tuning: snapshotTuning(), Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(),
 	})

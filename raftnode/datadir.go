@@ -87,7 +87,7 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 	}
 	if d.stored.MinLevel > level {
 		return nil, fmt.Errorf("%w: %s requires feature level %d, but this binary supports up to level %d; nothing was changed: use the version that ran here before, or a newer one",
-			ErrOldProgram, dir, d.stored.MinLevel, level)
+			ErrOldBinary, dir, d.stored.MinLevel, level)
 	}
 	if d.stored.Removed {
 		return nil, fmt.Errorf("%w (data directory %s); %s", ErrRemoved, dir, rejoinHint(self.Name))

@@ -73,8 +73,8 @@ func TestOlderBinaryCannotOpenDataDirWithHigherMinimumFeatureLevel(t *testing.T)
 		t.Fatal(err)
 	}
 	fs.Crash(memdisk.DropUnsynced())
-	if _, err := openDataDir(fs, "/d", self, 2); !errors.Is(err, ErrOldProgram) {
-		t.Errorf("openDataDir at feature level 2 = %v, want %v", err, ErrOldProgram)
+	if _, err := openDataDir(fs, "/d", self, 2); !errors.Is(err, ErrOldBinary) {
+		t.Errorf("openDataDir at feature level 2 = %v, want %v", err, ErrOldBinary)
 	}
 	d, err = openDataDir(fs, "/d", self, 4)
 	if err != nil {

@@ -13,7 +13,8 @@ type PeerView struct {
 	Directories []uint64 // the IDs of the data directories that the node has met, also those of former members
 }
 
-// DescribePeer returns another node's view. ask sends one request to the node, as [Transport.Ask] does. The request changes nothing there.
+// DescribePeer returns another node's view. ask sends one request to the node, as [Transport.Request] does. The request changes nothing
+// there.
 func DescribePeer(ask func(question []byte) ([]byte, error)) (view PeerView, err error) {
 	question, err := json.Marshal(probeRequest{Stage: stageStarting, WantsAddresses: true})
 	if err != nil {

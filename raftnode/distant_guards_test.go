@@ -33,7 +33,7 @@ type remotePeers struct {
 	byAddress map[string]remotePeer
 }
 
-func (p remotePeers) Ask(ctx context.Context, _ GroupID, to Member, _ []byte) ([]byte, error) {
+func (p remotePeers) Request(ctx context.Context, _ GroupID, to Member, _ []byte) ([]byte, error) {
 	peer := p.byAddress[to.Address]
 	select {
 	case <-time.After(peer.delay):

@@ -5,14 +5,14 @@
 //
 //   - An entry passed to Machine.Apply is on the disks of a majority of the voters, which need not include this replica. Every
 //     replica applies the same entry at that index, after any number of restarts.
-//   - A state machine learns that it is no longer the leader (Unlead) before it applies any entry that another leader committed.
+//   - A state machine learns that it is no longer the leader (StepDown) before it applies any entry that another leader committed.
 //   - A read confirmed by ReadIndex sees everything that was applied anywhere before the read was requested.
 //   - A replica that cannot write or sync stops immediately and permanently, with an error. It never retries a failed sync.
 //   - A message that no correct peer would send is rejected and counted. It never crashes the process.
 //   - Every queue has a limit.
 //
 // There is no guarantee that a proposal enters the log, or that its outcome is known: a proposal is applied, handed back
-// (ProposalDropped), or of unknown outcome (Unlead). The nodes of a cluster trust each other. A group stops making progress when
+// (ProposalDropped), or of unknown outcome (StepDown). The nodes of a cluster trust each other. A group stops making progress when
 // a majority of its voters have lost their disks.
 //
 // # Components

@@ -120,7 +120,7 @@ func (h *Host) duplicateOf(from NodeID, directoryID uint64, p processInfo) *dupl
 	}
 	t := h.processes.findDuplicate(from, p, h.now())
 	if t != nil {
-		t.Address = h.AddressOf(h.Known(from))
+		t.Address = h.AddressOf(h.LookUpNode(from))
 	}
 	return t
 }

@@ -21,7 +21,7 @@ type duplicateReportingPeer struct {
 
 func (duplicateReportingPeer) SetPeers(map[NodeID][]string) {}
 func (duplicateReportingPeer) Close() error                 { return nil }
-func (w duplicateReportingPeer) Ask(_ context.Context, _ GroupID, _ Member, b []byte) ([]byte, error) {
+func (w duplicateReportingPeer) Request(_ context.Context, _ GroupID, _ Member, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil || q.Process == nil {
 		return nil, errors.New("an unexpected probe request")

@@ -174,9 +174,9 @@ func (g *Group) Status() Status {
 	s := g.status
 	g.mu.Unlock()
 	if g.bootstrapper != nil && !g.replicaOpen.Load() {
-		s.NotBegun = g.bootstrapper.waitReason()
+		s.NotStartedReason = g.bootstrapper.waitReason()
 	}
-	s.Trouble = g.whyNoLeader()
+	s.NoLeaderReason = g.whyNoLeader()
 	return s
 }
 

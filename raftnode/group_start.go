@@ -120,7 +120,7 @@ func (g *Group) replicaConfig() ReplicaConfig {
 		First:          g.cfg.First,
 		FS:             disk.Timed{FS: h.cfg.FS, Synced: g.syncTime.recordSync},
 		Dir:            g.dir,
-		Begun:          g.hadData,
+		HadData:        g.hadData,
 		Machine:        g.machine,
 		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
@@ -150,8 +150,8 @@ func (g *Group) openReplica(cfg ReplicaConfig, directories map[NodeID]uint64) (e
 	return nil
 }
 
-// Asked implements Receiver.
-func (h *Host) Asked(group GroupID, from Asker, b []byte) ([]byte, error) {
+// ServeRequest implements Receiver.
+func (h *Host) ServeRequest(group GroupID, from Requester, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil {
 		return nil, fmt.Errorf("raftnode: cannot decode a peer's request: %w", err)
@@ -168,7 +168,7 @@ func (h *Host) Asked(group GroupID, from Asker, b []byte) ([]byte, error) {
 		if q.WantsAddresses && a.Stage == stageMember {
 			a.MemberAddresses = h.memberAddresses(g.id)
 		}
-		if q.Join && a.Stage == stageMember && a.SenderStatus != senderIsMember && h.cfg.AsksToJoin != nil {
+		if q.Join && a.Stage == stageMember && a.SenderStatus != senderIsMember && h.cfg.OnJoinRequest != nil {
 			a.RejectReason = h.handleJoinRequest(g, from, q)
 		}
 	default:

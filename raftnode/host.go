@@ -353,9 +353,9 @@ func (h *Host) wasRemoved(id NodeID) (removed bool) {
 	return removed
 }
 
-// Known looks up a node's name and address in the groups' members, then in the configured contacts and the stored addresses. It
+// LookUpNode looks up a node's name and address in the groups' members, then in the configured contacts and the stored addresses. It
 // returns the zero Member for an unknown node.
-func (h *Host) Known(id NodeID) Member {
+func (h *Host) LookUpNode(id NodeID) Member {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, members := range h.members {

@@ -69,7 +69,7 @@ func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member
 
 // probe sends an encoded probeRequest to a node, and decodes the response.
 func (h *Host) probe(ctx context.Context, group GroupID, to Member, question []byte) (a probeResponse, err error) {
-	b, err := h.transport.Ask(ctx, group, to, question)
+	b, err := h.transport.Request(ctx, group, to, question)
 	if err != nil {
 		return a, err
 	}
@@ -91,7 +91,7 @@ func (h *Host) memberAddresses(group GroupID) []storedMember {
 }
 
 // handleJoinRequest passes on a node's request to be added to a group, or returns why the node may not add itself.
-func (h *Host) handleJoinRequest(g *Group, from Asker, q probeRequest) (rejectReason string) {
+func (h *Host) handleJoinRequest(g *Group, from Requester, q probeRequest) (rejectReason string) {
 	var addresses []string
 	for _, m := range g.Status().Members {
 		if m.ID == g.self && g.cfg.Advertised != "" {
@@ -103,13 +103,13 @@ func (h *Host) handleJoinRequest(g *Group, from Asker, q probeRequest) (rejectRe
 	if err := from.verify(q.Name, addresses); err != nil {
 		return err.Error()
 	}
-	h.cfg.AsksToJoin(g.id, q.Name, q.Address)
+	h.cfg.OnJoinRequest(g.id, q.Name, q.Address)
 	return ""
 }
 
 // verifyInviter returns an error unless an invitation comes from a configured node, or from a node that its certificate names. The
 // invitation decides whom this node accepts as its peers. A node without configured contacts has to trust every certificate.
-func (h *Host) verifyInviter(from Asker, in *inviteRequest) error {
+func (h *Host) verifyInviter(from Requester, in *inviteRequest) error {
 	if len(h.cfg.Contacts) == 0 {
 		return nil
 	}
@@ -127,7 +127,7 @@ func (h *Host) verifyInviter(from Asker, in *inviteRequest) error {
 }
 
 // handleInvite accepts or rejects a leader's invitation to join its group.
-func (h *Host) handleInvite(g *Group, from Asker, in *inviteRequest) probeResponse {
+func (h *Host) handleInvite(g *Group, from Requester, in *inviteRequest) probeResponse {
 	a := probeResponse{Name: h.cfg.Identity.Name}
 	switch unverified := h.verifyInviter(from, in); {
 	case in.Name != a.Name:

@@ -55,13 +55,13 @@ const (
 
 // meteredSource is the source of a snapshot that reports how many bytes of old values it keeps in memory.
 type meteredSource interface {
-	Held() int64
+	PreimageBytes() int64
 }
 
 // isOutrun reports whether the state changes too fast for the snapshot's normal pace.
 func (w *snapshotWriter) isOutrun() bool {
 	source, ok := w.source.(meteredSource)
-	return ok && w.bytes < snapshotBytesPerPinnedByte*(source.Held()-freePinnedBytes)
+	return ok && w.bytes < snapshotBytesPerPinnedByte*(source.PreimageBytes()-freePinnedBytes)
 }
 
 // appliedRequests returns the machine's count of requests, or 0 if the machine does not count them.

@@ -176,7 +176,7 @@ type pinningSource struct {
 	pinned int64
 }
 
-func (s *pinningSource) Held() int64 { return s.pinned }
+func (s *pinningSource) PreimageBytes() int64 { return s.pinned }
 
 func TestSnapshotSpeedsUpWithPinnedMemory(t *testing.T) {
 	for pinned, wantBytes := range map[int64]int64{freePinnedBytes: 64 << 10, freePinnedBytes + 32<<10: 512 << 10, 1 << 30: 1 << 20} {

@@ -40,10 +40,10 @@ type Machine interface {
 	// replica now calls Propose for payloads.
 	Lead(term uint64)
 
-	// Unlead tells the state machine that this replica is not the leader, and names the current leader, or 0 if unknown. It is
+	// StepDown tells the state machine that this replica is not the leader, and names the current leader, or 0 if unknown. It is
 	// called whenever the leader changes, and before any entries that another leader committed are applied. From then on, the
 	// outcome of every proposal that has not been applied is unknown.
-	Unlead(leader NodeID)
+	StepDown(leader NodeID)
 
 	// Propose returns the payloads to append to the log, each of 1 to maxBytes bytes, or nil. A leader calls Propose once per
 	// turn with the current time, and takes ownership of the payloads. The next turn happens no later than again; 0 requests no

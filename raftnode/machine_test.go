@@ -17,8 +17,8 @@ type recordingMachine struct {
 	proposed     []string // handed to raft as leader, and not yet applied, dropped or abandoned
 	dropped      []string
 	unknown      []string // the payloads in flight when the leadership was lost
-	leaderTerm   uint64   // the term given to Lead, or 0 after Unlead
-	leader       NodeID   // the leader given to Unlead
+	leaderTerm   uint64   // the term given to Lead, or 0 after StepDown
+	leader       NodeID   // the leader given to StepDown
 	received     []string
 	restores     int
 	lazyFollower NodeID        // the node that need not learn of commits immediately
@@ -63,7 +63,7 @@ func (m *recordingMachine) Lead(term uint64) {
 	m.leaderTerm = term
 }
 
-func (m *recordingMachine) Unlead(leader NodeID) {
+func (m *recordingMachine) StepDown(leader NodeID) {
 	m.leaderTerm, m.leader = 0, leader
 	m.unknown = append(m.unknown, m.proposed...)
 	m.proposed = nil

@@ -67,7 +67,7 @@ func (g *Group) diagnoseNoLeader(s Status) {
 		switch origin := h.originOf(r.response); {
 		case origin == originOtherCluster:
 			found.foreignMember = r.response.Name
-		case origin == originUnknown && r.response.SenderRemoved && !h.obeysAnyRejection():
+		case origin == originUnknown && r.response.SenderRemoved && !h.trustsAnyRejection():
 			found.unconfirmedRemovalReporter = r.response.Name
 		default:
 			found.add(r.response)

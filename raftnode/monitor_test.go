@@ -20,7 +20,7 @@ type peerRecorder struct {
 
 func (f *peerRecorder) SetPeers(peers map[NodeID][]string) { f.peers = peers }
 func (*peerRecorder) Close() error                         { return nil }
-func (*peerRecorder) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
+func (*peerRecorder) Request(context.Context, GroupID, Member, []byte) ([]byte, error) {
 	return nil, syscall.ECONNREFUSED
 }
 

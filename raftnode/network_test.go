@@ -134,7 +134,7 @@ func (p *memTransport) SendSnapshot(group GroupID, m *raftpb.Message, open func(
 
 func (p *memTransport) SetPeers(map[NodeID][]string) {}
 
-func (p *memTransport) Ask(ctx context.Context, group GroupID, to Member, question []byte) ([]byte, error) {
+func (p *memTransport) Request(ctx context.Context, group GroupID, to Member, question []byte) ([]byte, error) {
 	type reply struct {
 		answer []byte
 		err    error
@@ -144,7 +144,7 @@ func (p *memTransport) Ask(ctx context.Context, group GroupID, to Member, questi
 		to.ID = p.net.nodeAt(to.Address)
 	}
 	if !p.deliverTo(to.ID, func(r Receiver) {
-		b, err := r.Asked(group, Asker{Node: p.self, Directory: p.directory}, question)
+		b, err := r.ServeRequest(group, Requester{Node: p.self, Directory: p.directory}, question)
 		replies <- reply{b, err}
 	}) {
 		return nil, syscall.ECONNREFUSED

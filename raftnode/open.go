@@ -71,7 +71,7 @@ func (r *Replica) open() (err error) {
 	if err != nil {
 		return err
 	}
-	if found.Base == 0 && r.cfg.Begun {
+	if found.Base == 0 && r.cfg.HadData {
 		return fmt.Errorf("raftnode: the log of group %v is missing from %s: the node cannot start, because its votes and acknowledged entries are lost. "+
 			"Restore the directory from an intact copy of this node's latest state, or start the node with an empty directory and run: conch members replace NAME",
 			r.cfg.Group, r.cfg.Dir)

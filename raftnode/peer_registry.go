@@ -251,7 +251,7 @@ func (h *Host) Expelled(by NodeID, reason error) {
 	if !h.dir.belongsTo(self.Node) {
 		return // the node was invited, and is about to restart with a new id that the rejection does not concern
 	}
-	if !h.obeysAnyRejection() && !h.confirmRejection(by, reason) {
+	if !h.trustsAnyRejection() && !h.confirmRejection(by, reason) {
 		return
 	}
 	if errors.Is(reason, ErrRemoved) {

@@ -143,7 +143,7 @@ func TestWipedNodeRejectedByPeerKeepsRunningUntilItIsAddedAgain(t *testing.T) {
 		if g, _ := h.resolveSender(1, 2); g != nil {
 			t.Error("the wiped node still accepts messages for the old member's ID, want them dropped")
 		}
-		if a := h.handleInvite(f.groups[2], Asker{}, &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
+		if a := h.handleInvite(f.groups[2], Requester{}, &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
 			t.Errorf("the response to the invitation is %+v, want the stage %q and no rejection", a, stageJoining)
 		}
 		<-f.groups[2].Done()
@@ -201,8 +201,8 @@ func TestNodeWithFullDiskKeepsRunningWhenPeerJoinsOrChangesAddress(t *testing.T)
 		if err := h.Admit(2, 22); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("Admit on a full disk = %v, want %v", err, syscall.ENOSPC)
 		}
-		if err := h.Moved([]AdvertisedAddress{{Node: 2, Name: "n2", Address: "n2:7754", Start: 1}}); err != nil {
-			t.Errorf("Moved on a full disk failed: %v", err)
+		if err := h.StoreAddresses([]AdvertisedAddress{{Node: 2, Name: "n2", Address: "n2:7754", Start: 1}}); err != nil {
+			t.Errorf("StoreAddresses on a full disk failed: %v", err)
 		}
 		synctest.Wait()
 		if err := f.groups[0].Err(); err != nil {

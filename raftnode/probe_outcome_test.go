@@ -19,7 +19,7 @@ type scriptedPeer struct {
 	response probeResponse
 }
 
-func (p scriptedPeer) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
+func (p scriptedPeer) Request(context.Context, GroupID, Member, []byte) ([]byte, error) {
 	return json.Marshal(p.response)
 }
 

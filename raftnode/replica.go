@@ -41,8 +41,8 @@ type ReplicaConfig struct {
 	Initial []Member
 	// First is the group's initial state. If First is nil, the group starts with an empty state machine.
 	First *FirstState
-	// Begun is set if Dir has had data before. If that data is missing, the replica fails to start.
-	Begun bool
+	// HadData is set if Dir has had data before. If that data is missing, the replica fails to start.
+	HadData bool
 	// Machine applies the entries. It must be new: the replica restores its state.
 	Machine Machine
 	// Outbox sends the replica's messages.
@@ -239,7 +239,7 @@ func (r *Replica) stopWithError(err error) error {
 	r.snapshots.abort()
 	if r.leadership.leading || r.leadership.leader != 0 {
 		r.leadership.leading, r.leadership.leader, r.leadership.role = false, 0, r.leadership.passiveRole()
-		r.cfg.Machine.Unlead(0)
+		r.cfg.Machine.StepDown(0)
 	}
 	unknown := fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	r.reads.fail(err)
@@ -268,11 +268,11 @@ type Status struct {
 	Role   Role
 	Term   uint64
 	Leader NodeID // 0: unknown
-	// NotBegun explains why a node without data cannot bootstrap or join yet. It is empty once the replica has started.
-	NotBegun string
-	// Trouble explains why this member has no leader, with advice for the operator. It is empty if there is a leader or the
+	// NotStartedReason explains why a node without data cannot bootstrap or join yet. It is empty once the replica has started.
+	NotStartedReason string
+	// NoLeaderReason explains why this member has no leader, with advice for the operator. It is empty if there is a leader or the
 	// cause is unknown.
-	Trouble string
+	NoLeaderReason string
 	// Leading is set when the machine leads: the role is Leader, and all entries of former leaders are applied.
 	Leading bool
 	// First and Last are the indexes of the first and last entry in memory. Commit and Applied are the commit index and the

@@ -51,7 +51,7 @@ func (g *Group) probeSeparateCluster(ctx context.Context, m Member) string {
 	if err != nil {
 		return ""
 	}
-	b, err = g.host.transport.Ask(ctx, g.id, Member{Address: m.Address}, b)
+	b, err = g.host.transport.Request(ctx, g.id, Member{Address: m.Address}, b)
 	if mayBeRunning(err) && g.ctx.Err() == nil {
 		g.log.Warn().Err(err).Str("peer_name", m.Name).Str("address", m.Address).
 			Msg("cannot check whether a configured node belongs to a separate cluster; if it was restored from a backup too, stop one of the two")

@@ -61,7 +61,7 @@ func readStopped(dir string, group GroupID, cell string, machine Machine) (s Sto
 		group, self = s.Incarnation.Group, ReplicaID(self, s.Incarnation.Number)
 	}
 	r, err := NewReplica(ReplicaConfig{
-		Cluster: id.Cluster, Group: group, Node: self, FS: filesystem, Dir: path.Join(dir, cellsDir, cell), Begun: true,
+		Cluster: id.Cluster, Group: group, Node: self, FS: filesystem, Dir: path.Join(dir, cellsDir, cell), HadData: true,
 		Machine: machine, Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(), // no turn runs, so the random source has no effect
 	})
 	if err != nil {

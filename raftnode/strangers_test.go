@@ -101,7 +101,7 @@ func TestNodeLearnsAddressesFromNewMemberButNotFromStranger(t *testing.T) {
 				MemberAddresses: []storedMember{{ID: responderID, Name: "n2"}, {ID: "4", Name: "n4", Address: "n4"}},
 			}, new(strings.Builder))
 			time.Sleep(2 * leaderlessTimeout)
-			if got := h.Known(4).Address; got != want {
+			if got := h.LookUpNode(4).Address; got != want {
 				t.Errorf("after a response from node %s, the address of n4 is %q, want %q", responderID, got, want)
 			}
 		})

@@ -21,7 +21,7 @@ type Identity struct {
 
 // Transport sends messages to the other nodes of the cluster. It may lose, duplicate, delay and reorder raft and
 // application messages, but must never change one. All methods may be called at any time from any goroutine, and only
-// Ask and Close wait for the network. Package raftnode/transport implements it.
+// Request and Close wait for the network. Package raftnode/transport implements it.
 type Transport interface {
 	// Flush sends the queued messages as far as that is possible without waiting, and leaves the rest to other goroutines.
 	// Messages of Send and SendPayload may stay queued until Flush is called.
@@ -48,9 +48,9 @@ type Transport interface {
 	// the address that worked last.
 	SetPeers(addresses map[NodeID][]string)
 
-	// Ask sends a one-off request about the group to a node, and returns the response from that node's Receiver.Asked. The node
-	// need not be a peer, and ID 0 matches any node at the address. Ask blocks for a few seconds at most.
-	Ask(ctx context.Context, group GroupID, to Member, question []byte) (answer []byte, err error)
+	// Request sends a one-off request about the group to a node, and returns the response from that node's Receiver.ServeRequest. The node
+	// need not be a peer, and ID 0 matches any node at the address. Request blocks for a few seconds at most.
+	Request(ctx context.Context, group GroupID, to Member, question []byte) (answer []byte, err error)
 
 	// Close closes all connections and waits for all goroutines of the transport. It makes no call of the Receiver
 	// afterwards.
@@ -91,15 +91,16 @@ type Receiver interface {
 	Removed(node NodeID) bool
 
 	// Expelled is called when a peer has permanently rejected this node, because its data directory changed (ErrOtherDirectory)
-	// or because it was removed (ErrRemoved). It may call Transport.Ask, to check that the peer belongs to this cluster.
+	// or because it was removed (ErrRemoved). It may call Transport.Request, to check that the peer belongs to this cluster.
 	Expelled(by NodeID, reason error)
 
-	// Asked responds to a Transport.Ask request. The sender need not be a peer. The response has at most 64 KiB.
-	Asked(group GroupID, from Asker, question []byte) (answer []byte, err error)
+	// ServeRequest responds to a one-off request, which [Transport.Request] sends. The sender need not be a peer. The response has at most
+	// 64 KiB.
+	ServeRequest(group GroupID, from Requester, question []byte) (answer []byte, err error)
 }
 
-// Asker describes the sender of a Transport.Ask request. The IDs are the sender's own claims.
-type Asker struct {
+// Requester describes the sender of a one-off request. The IDs are the sender's own claims.
+type Requester struct {
 	Node      NodeID
 	Directory uint64
 	// Verify returns an error unless the sender's certificate names the given node, or is valid for the host of one of the
@@ -108,7 +109,7 @@ type Asker struct {
 }
 
 // verify calls Verify, and accepts a sender whose connection has no certificates.
-func (a Asker) verify(name string, addresses []string) error {
+func (a Requester) verify(name string, addresses []string) error {
 	if a.Verify == nil {
 		return nil
 	}

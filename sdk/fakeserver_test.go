@@ -422,10 +422,10 @@ func (f *fakeCell) queueSizes(name string) (holders, waiters int) {
 	m := f.real.Machine()
 	if name, ok := strings.CutPrefix(name, "election "); ok {
 		if e := m.Elections().Get(locks.Name(name)); e != nil && e.Leader() != nil {
-			return 1, e.Waiting()
+			return 1, e.WaitingCount()
 		}
 	} else if l := m.Locks().Get(locks.Name(name)); l != nil {
-		return l.Holders(), l.Waiting()
+		return l.Holders(), l.WaitingCount()
 	}
 	return 0, 0
 }
@@ -439,7 +439,7 @@ func (f *fakeCell) replaceCell() {
 }
 
 func (f *fakeCell) sessionCount() int    { return f.real.Machine().Sessions().Len() }
-func (f *fakeCell) lastToken() uint64    { return uint64(f.real.Machine().Token()) }
+func (f *fakeCell) lastToken() uint64    { return uint64(f.real.Machine().LastToken()) }
 func (f *fakeCell) lastRevision() uint64 { return f.real.Machine().Store().Revision() }
 
 // claimCount returns how many claims and candidacies a session has.

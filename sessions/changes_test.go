@@ -9,7 +9,7 @@ import (
 func TestSnapshotHookSeesSessionRowBeforeChange(t *testing.T) {
 	for name, change := range map[string]func(*Table, ID){
 		"keep-alive": func(table *Table, id ID) { table.RecordKeepAlive(id, 500*Millisecond) },
-		"new owner":  func(table *Table, id ID) { table.Own(id, "worker") },
+		"new owner":  func(table *Table, id ID) { table.SetOwner(id, "worker") },
 		"end":        func(table *Table, id ID) { table.End(id) },
 	} {
 		table := NewTable(1)

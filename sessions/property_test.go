@@ -53,7 +53,7 @@ func TestResponsesStoredForRetriesMatchModelAcrossRestarts(t *testing.T) {
 			}
 			if rapid.IntRange(0, 9).Draw(rt, "restart") == 0 {
 				fresh := NewTable(10)
-				fresh.RestoreLast(table.Last(), table.Given())
+				fresh.RestoreLast(table.LastID(), table.LastOpenedID())
 				if err := fresh.Restore(1, table.Get(1).Append(nil)); err != nil {
 					rt.Fatal(err)
 				}

@@ -112,8 +112,8 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 		return fmt.Sprintf("session %d at %d ms\n", x.ID, x.Deadline/Millisecond)
 	case "restore":
 		fresh := NewTable(3)
-		fresh.RestoreLast(s.table.Last(), s.table.Given())
-		for id := ID(1); id <= s.table.Last(); id++ {
+		fresh.RestoreLast(s.table.LastID(), s.table.LastOpenedID())
+		for id := ID(1); id <= s.table.LastID(); id++ {
 			if row, ok := s.rows[id]; ok {
 				if err := fresh.Restore(id, row); err != nil {
 					t.Fatal(err)

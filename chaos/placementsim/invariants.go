@@ -60,7 +60,7 @@ func (w *world) checkCreation(row *machine.CellRow) {
 	defer m.Close()
 	c := &cellModel{
 		name:       row.Name,
-		firstToken: uint64(m.Token()),
+		firstToken: uint64(m.LastToken()),
 		leaders:    map[uint64]raftnode.NodeID{},
 		begun:      map[raftnode.NodeID]bool{},
 		removed:    map[raftnode.NodeID]bool{},

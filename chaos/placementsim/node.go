@@ -194,6 +194,6 @@ func (noopTransport) SendSnapshot(raftnode.GroupID, *raftpb.Message, func() (io.
 func (noopTransport) SetPeers(map[raftnode.NodeID][]string)                                         {}
 func (noopTransport) Close() error                                                                  { return nil }
 
-func (noopTransport) Ask(context.Context, raftnode.GroupID, raftnode.Member, []byte) ([]byte, error) {
+func (noopTransport) Request(context.Context, raftnode.GroupID, raftnode.Member, []byte) ([]byte, error) {
 	return nil, errDown
 }

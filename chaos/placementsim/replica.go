@@ -57,11 +57,11 @@ func (n *node) startReplica(x raftnode.Incarnation, origin *machine.CellRow) err
 		return nil
 	}
 	cfg := raftnode.ReplicaConfig{
-		Cluster: 1, Group: x.Group, Node: r.id, FS: n.fs, Dir: n.incarnations.Dir(x.Cell), Begun: x.Begun, Machine: r, Outbox: r,
+		Cluster: 1, Group: x.Group, Node: r.id, FS: n.fs, Dir: n.incarnations.Dir(x.Cell), HadData: x.Begun, Machine: r, Outbox: r,
 		MembersChanged: r.membersChanged, Tuning: tuning, Rand: rand.New(rand.NewPCG(w.rng.Uint64(), 1)), Logger: zerolog.Nop(),
 	}
 	if origin != nil {
-		cfg.Initial = placement.Founders(origin)
+		cfg.Initial = placement.InitialMembers(origin)
 	}
 	var err error
 	r.Replica, err = raftnode.NewReplica(cfg)
@@ -219,8 +219,8 @@ func (r *replica) Lead(term uint64) {
 	}
 }
 
-// Unlead implements [raftnode.Machine].
-func (r *replica) Unlead(raftnode.NodeID) { r.leads, r.proposal = false, 0 }
+// StepDown implements [raftnode.Machine].
+func (r *replica) StepDown(raftnode.NodeID) { r.leads, r.proposal = false, 0 }
 
 // Propose implements [raftnode.Machine].
 func (r *replica) Propose(time.Duration, int) (payloads [][]byte, again time.Duration) {

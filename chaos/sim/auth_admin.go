@@ -32,7 +32,7 @@ func newAuthAdmin(w *world) *authAdmin {
 }
 
 func (g *authAdmin) applyChange() {
-	t := g.w.witness.machine.Rights()
+	t := g.w.witness.machine.PermissionTable()
 	if g.w.healed != 0 && g.w.now > g.w.healed+permissionRestorePeriod {
 		return
 	}
@@ -42,7 +42,7 @@ func (g *authAdmin) applyChange() {
 		return
 	}
 	n := up[g.rng.IntN(len(up))]
-	op := &machine.ChangeRights{By: rootIdentity, Near: true}
+	op := &machine.ChangeRights{By: rootIdentity, IsLocal: true}
 	switch {
 	case g.w.healed != 0:
 		op.Changes = g.restorePermissions(t)
@@ -54,7 +54,7 @@ func (g *authAdmin) applyChange() {
 		op.Changes = []rbac.Change{g.randomPermissionChange()}
 	}
 	n.calls = append(n.calls, func() {
-		command := machine.Command{AuthRevision: n.cell.Machine().Rights().AuthRevision(), Op: op}
+		command := machine.Command{AuthRevision: n.cell.Machine().PermissionTable().AuthRevision(), Op: op}
 		n.cell.SubmitCommand(n.clock.localTime(g.w.now), command, func(p machine.Reply, err error) {
 			if err == nil && p.Code == machine.OK {
 				applied, _ := n.cell.Applied()
@@ -115,7 +115,7 @@ func (g *authAdmin) randomPermissionChange() rbac.Change {
 
 // clientGrants lists the role grants of all clients.
 func (g *authAdmin) clientGrants() (list []rbac.Item) {
-	g.w.witness.machine.Rights().Each(rbac.KeyGrant+everyClient, "", func(_ string, x rbac.Item) bool {
+	g.w.witness.machine.PermissionTable().Each(rbac.KeyGrant+everyClient, "", func(_ string, x rbac.Item) bool {
 		list = append(list, x)
 		return true
 	})

@@ -84,7 +84,7 @@ func (c *client) handleProclaimReply(q sessions.Sequence, p machine.Reply) {
 func (c *client) pickSuccessor(n locks.Name) sessions.ID {
 	var waiting []sessions.ID
 	if v, ok := c.w.witness.machine.Election(n, 10); ok {
-		for _, s := range v.Standing {
+		for _, s := range v.Candidates {
 			waiting = append(waiting, s.ID.Session)
 		}
 	}

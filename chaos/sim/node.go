@@ -156,7 +156,7 @@ func (n *node) start() {
 		}
 	}
 	replica, err := raftnode.NewReplica(raftnode.ReplicaConfig{
-		Cluster: clusterID, Group: groupID, Node: n.id, FS: n.fs, Dir: "cell", Initial: initial, Begun: n.hasHadData,
+		Cluster: clusterID, Group: groupID, Node: n.id, FS: n.fs, Dir: "cell", Initial: initial, HadData: n.hasHadData,
 		Machine: observedCell{n.cell, n}, Outbox: n, MembersChanged: n.membersChanged,
 		RoundTrip:  func(to raftnode.NodeID) time.Duration { return n.w.net.geography.roundTrip(n.id, to) },
 		Tuning:     n.w.settings.tuning,

@@ -101,8 +101,8 @@ func (x *witness) compareOutput(n *node, out machine.Output) {
 	if err := x.outputs.compare(first, last, out); err != nil {
 		x.w.fail(Equal, "node %v, entries %d to %d: %v", n.id, first, last, err)
 	}
-	if m.Locks().Parked() > 0 && last%16 == 0 {
+	if m.Locks().ParkedCount() > 0 && last%16 == 0 {
 		x.w.cover(lockParked)
-		x.w.check(Invariants, m.Locks().Check(m.Done(), m.Owns))
+		x.w.check(Invariants, m.Locks().Check(m.ExpiredUpTo(), m.Owns))
 	}
 }

@@ -69,16 +69,16 @@ func (b *backup) checkRestore(w *world) error {
 		}
 		if now := newestOf(m); now[0] <= newest[0] || now[1] <= newest[1] || now[2] <= newest[2] {
 			return fmt.Errorf("token, session and revision of restored cell %d begin at %v, and %v were used before", i+1, now, newest)
-		} else if m.Sessions().Len() != 0 || m.Locks().Locked() != 0 || m.Locks().Waiting() != 0 {
+		} else if m.Sessions().Len() != 0 || m.Locks().LockedCount() != 0 || m.Locks().WaitingCount() != 0 {
 			return fmt.Errorf("the restored cell has %d sessions, %d held locks and %d waiters",
-				m.Sessions().Len(), m.Locks().Locked(), m.Locks().Waiting())
+				m.Sessions().Len(), m.Locks().LockedCount(), m.Locks().WaitingCount())
 		}
 		for _, name := range b.held {
-			if l := m.Locks().Get(name); l == nil || l.Delayed() == 0 {
+			if l := m.Locks().Get(name); l == nil || l.DelayedUntil() == 0 {
 				return fmt.Errorf("lock %q was held when the backup was made, and is free at once", name)
 			}
 		}
-		if err := checkOldSessionRejected(m, old.Sessions().Last()); err != nil {
+		if err := checkOldSessionRejected(m, old.Sessions().LastID()); err != nil {
 			return err
 		}
 		newest = newestOf(m)
@@ -91,10 +91,10 @@ func (b *backup) checkRestore(w *world) error {
 func checkOldSessionRejected(m *machine.Machine, last sessions.ID) error {
 	open := &machine.OpenSession{TTL: 1000, Nonce: sessions.Nonce{1}}
 	entry := (&machine.Header{Level: m.Level()}).Append(nil)
-	entry = machine.Command{Origin: 1, Request: 1, AuthRevision: m.Rights().AuthRevision(), Op: open}.Append(entry)
-	for i, id := range []sessions.ID{last, m.Sessions().Last() + 1} {
+	entry = machine.Command{Origin: 1, Request: 1, AuthRevision: m.PermissionTable().AuthRevision(), Op: open}.Append(entry)
+	for i, id := range []sessions.ID{last, m.Sessions().LastID() + 1} {
 		ask := &machine.Acquire{Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "after the restore"}}}
-		entry = machine.Command{Origin: 1, Request: uint64(i + 2), AuthRevision: m.Rights().AuthRevision(), Op: ask}.Append(entry)
+		entry = machine.Command{Origin: 1, Request: uint64(i + 2), AuthRevision: m.PermissionTable().AuthRevision(), Op: ask}.Append(entry)
 	}
 	index, term := m.Applied()
 	m.Begin()
@@ -111,5 +111,5 @@ func checkOldSessionRejected(m *machine.Machine, last sessions.ID) error {
 
 // newestOf returns the newest token, session and revision of a cell.
 func newestOf(m *machine.Machine) [3]uint64 {
-	return [3]uint64{uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision()}
+	return [3]uint64{uint64(m.LastToken()), uint64(m.Sessions().LastID()), m.Store().Revision()}
 }

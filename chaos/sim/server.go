@@ -48,7 +48,7 @@ func newServer(n *node) *server {
 	s.service = service.New(service.Config{
 		Cell: n.cell, CellName: "default", NodeName: memberOf(n.id).Name,
 		Now: func() time.Duration { return n.clock.localTime(n.w.now) }, Wall: n.wallMillis,
-		WatchStall: watchStall, MaxTurnTime: 3 * time.Millisecond, Questions: 20,
+		WatchStall: watchStall, MaxTurnTime: 3 * time.Millisecond, MaxRecheckBurst: 20,
 		Node: s, Peers: s, Secrets: s, Denials: s, Log: s,
 		Delivered: func(int) {}, Lagging: func() { n.w.cover(watchLagged) }, OnQuotaExceeded: func(string, rbac.Resource) {},
 	})
@@ -64,7 +64,7 @@ func (s *server) acceptCall(c *call) {
 	m := s.n.cell.Machine()
 	c.at, c.Client, c.Caller = s, c, &c.of.caller
 	c.recordArrival()
-	it, e := s.service.Prepare(&c.Call, c.request, m.Rights(), int64(m.Now()))
+	it, e := s.service.Prepare(&c.Call, c.request, m.PermissionTable(), int64(m.Now()))
 	if e != nil {
 		s.n.w.fail(Harness, "client %d sends a malformed %s: %s", c.of.id, c.Kind.Name, e.Message)
 		return
@@ -174,20 +174,20 @@ type caller struct {
 	name           string
 
 	by       *rbac.Table
-	standing *service.Standing
+	standing *service.AuthInfo
 }
 
 // Host implements [service.Caller].
 func (c *caller) Host() string { return "" }
 
-// Under implements [service.Caller].
-func (c *caller) Under(t *rbac.Table, _ int64) *service.Standing {
+// Authenticate implements [service.Caller].
+func (c *caller) Authenticate(t *rbac.Table, _ int64) *service.AuthInfo {
 	if c.standing == nil || c.by != t {
-		s := &service.Standing{Identity: c.name, Shows: true}
+		s := &service.AuthInfo{Identity: c.name, HasCredential: true}
 		if t.Mode() != rbac.Off && t.Blocked(c.name) {
 			s.Identity, s.Rejection = rbac.Anonymous, apierror.Unauthenticated("%s is blocked", c.name)
 		}
-		s.Held = t.EffectivePermissions(s.Identity)
+		s.Permissions = t.EffectivePermissions(s.Identity)
 		c.by, c.standing = t, s
 	}
 	return c.standing

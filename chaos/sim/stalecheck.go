@@ -54,7 +54,7 @@ func (s *subscribers) addCall(c *call) {
 			s.claims = append(s.claims, c)
 		}
 	}
-	if c.Kind.Greets {
+	if c.Kind.IsHandshake {
 		s.streams = append(s.streams, c.stream)
 	}
 }
@@ -95,7 +95,7 @@ func (s *server) checkSubscribers() {
 			st.lag = lagCheck{}
 		}
 	}
-	subs.claims = slices.DeleteFunc(subs.claims, (*call).Over)
+	subs.claims = slices.DeleteFunc(subs.claims, (*call).IsFinished)
 	for _, c := range subs.claims {
 		check(&c.lag, c.of, "waiting claim")
 	}

@@ -136,7 +136,7 @@ func (st *stream) detachFromService() {
 	}
 }
 
-// Push implements [service.Outlet].
+// Push implements [service.ResponseQueue].
 func (st *stream) Push(r *api.Response) {
 	if !st.ended && st.at.isRunning() {
 		st.checkPush(r)
@@ -148,7 +148,7 @@ func (st *stream) Push(r *api.Response) {
 	}
 }
 
-// Write implements [service.Outlet].
+// Write implements [service.ResponseQueue].
 func (st *stream) Write(bool) {
 	w, n, list := st.c.w, st.n, st.queue
 	if len(list) == 0 || !st.at.isRunning() {
@@ -188,7 +188,7 @@ func (st *stream) deliverResponses(list []*api.Response) {
 	}
 }
 
-// End implements [service.Outlet].
+// End implements [service.ResponseQueue].
 func (st *stream) End(e *api.Error) {
 	if st.ended || !st.at.isRunning() {
 		return
@@ -206,21 +206,21 @@ func (st *stream) End(e *api.Error) {
 	st.detachFromService()
 }
 
-// Room implements [service.Outlet].
-func (st *stream) Room(int) bool {
+// CanQueue implements [service.ResponseQueue].
+func (st *stream) CanQueue(int) bool {
 	room := st.unread+len(st.queue) < maxUnreadResponses
 	st.full = st.full || !room
 	return room
 }
 
-// Unwritten implements [service.Outlet].
+// Unwritten implements [service.ResponseQueue].
 func (st *stream) Unwritten() int { return 0 }
 
-// SendFirst implements [service.Outlet].
+// SendFirst implements [service.ResponseQueue].
 func (st *stream) SendFirst(uint64) {}
 
-// Holds implements [service.Outlet].
-func (st *stream) Holds(bool) {}
+// SetHasState implements [service.ResponseQueue].
+func (st *stream) SetHasState(bool) {}
 
 // requestKinds maps the name of each kind of request to its description.
 var requestKinds = func() map[string]*service.Kind {
@@ -298,11 +298,11 @@ func (c *call) Finish(api.Code) (open bool) {
 	return open
 }
 
-// Over implements [service.Client].
-func (c *call) Over() bool { return c.over }
+// IsFinished implements [service.Client].
+func (c *call) IsFinished() bool { return c.over }
 
-// Room implements [service.Client].
-func (c *call) Room(int, func()) bool { return true }
+// ReserveResponse implements [service.Client].
+func (c *call) ReserveResponse(int, func()) bool { return true }
 
 // Charge implements [service.Client].
 func (c *call) Charge(int) {}

@@ -120,7 +120,7 @@ func (n *node) openDir() (*raftnode.Host, error) {
 			Dir:      "data", FS: n.fs, Level: int(n.maxSupportedLevel()), Seed: 1,
 			Transport: func(raftnode.Identity, raftnode.Receiver) (raftnode.Transport, error) { return nopTransport{}, nil },
 		})
-		if !errors.Is(err, raftnode.ErrOldProgram) || n.version != releasedVersion {
+		if !errors.Is(err, raftnode.ErrOldBinary) || n.version != releasedVersion {
 			return h, err
 		}
 		n.w.logf("node %v: %v", n.id, err)
@@ -150,10 +150,10 @@ func (n *node) raiseFloor(l machine.Level) {
 			if err != nil {
 				n.w.logf("node %v: %v", n.id, err)
 				n.w.cover(floorFailed)
-				n.cell.NotFloored()
+				n.cell.FloorFailed()
 				return
 			}
-			n.cell.Floored(l)
+			n.cell.FloorStored(l)
 		})
 	})
 }

@@ -186,11 +186,11 @@ func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 
 // stateChecksum returns a cheap checksum of a state and of all entries that led to the state.
 func (x *witness) stateChecksum(m *machine.Machine) uint64 {
-	h := m.Chain()
+	h := m.LogChecksum()
 	for _, v := range [...]uint64{
-		uint64(m.Level()), m.CellIncarnation(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(),
-		uint64(m.Locks().Len()), uint64(m.Locks().Locked()),
-		uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes()),
+		uint64(m.Level()), m.CellIncarnation(), uint64(m.Now()), uint64(m.LastToken()), m.Store().Revision(),
+		uint64(m.Locks().Len()), uint64(m.Locks().LockedCount()),
+		uint64(m.Sessions().Len()), uint64(m.Locks().WaitingCount()), uint64(m.Elections().WaitingCount()), uint64(m.Store().Bytes()),
 	} {
 		h = h*0x100000001b3 ^ v
 	}
@@ -232,7 +232,7 @@ func (x *witness) checkRestoredState(n *node, index uint64) {
 func (x *witness) recordSnapshotInstall(n *node) {
 	n.hasHadData = true
 	x.w.cover(snapshotInstalled)
-	if m := n.cell.Machine(); m.Locks().Waiting() > 0 {
+	if m := n.cell.Machine(); m.Locks().WaitingCount() > 0 {
 		x.w.cover(snapshotInstalledHeld)
 	}
 }

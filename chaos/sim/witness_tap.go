@@ -73,12 +73,12 @@ func (t observedCell) Lead(term uint64) {
 	t.Cell.Lead(term)
 }
 
-// Unlead implements raftnode.Machine.
-func (t observedCell) Unlead(leader raftnode.NodeID) {
+// StepDown implements raftnode.Machine.
+func (t observedCell) StepDown(leader raftnode.NodeID) {
 	if t.Cell.Leading() && t.n.unappliedProposals > 0 {
 		t.n.w.cover(timeOfLostTerm)
 	}
-	t.Cell.Unlead(leader)
+	t.Cell.StepDown(leader)
 }
 
 // Propose implements raftnode.Machine.

@@ -95,7 +95,7 @@ func TestForwardedRequestDeliveredTwiceTakesEffectOnce(t *testing.T) {
 	})
 	t.Run("rejected and then accepted", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
-		c.cells[2].Unlead(1) // node 1 does not know yet that it is the leader
+		c.cells[2].StepDown(1) // node 1 does not know yet that it is the leader
 		a := c.submitOp(2, put())
 		mail := c.cells[2].undelivered
 		c.runRound(1, 0)
@@ -116,7 +116,7 @@ func TestForwardedRequestDeliveredTwiceTakesEffectOnce(t *testing.T) {
 		mail := c.cells[2].undelivered
 		c.deliverMessages(2, 1)
 		payloads := c.takeProposals(1)
-		c.cells[1].Unlead(0) // node 2 does not know yet
+		c.cells[1].StepDown(0) // node 2 does not know yet
 		c.cells[1].Receive(2, mail[0].payload)
 		c.deliverMessages(1, 1)
 		c.commitEntries(payloads...) // the proposal was committed anyway
@@ -159,12 +159,12 @@ func TestRequestRejectedByANonLeaderIsRetried(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, breakLock(1))
-	c.cells[1].Unlead(3)
+	c.cells[1].StepDown(3)
 	c.cells[3].Lead(c.term)
 	c.deliverMessages(2, 1)
 	c.deliverMessages(1, 1)
 	expectOutcome(t, a, "waits")
-	c.cells[2].Unlead(3)
+	c.cells[2].StepDown(3)
 	c.runRound(3, 0)
 	expectOutcome(t, a, "code 15")
 }
@@ -242,9 +242,9 @@ func TestLeaderLossCompletesRequestOnceOrReportsUnknownOutcome(t *testing.T) {
 						case unknown:
 						case kind == "repeatable":
 							expectOutcome(t, a, "ok")
-							if a.reply.Claim.Token != 1 || c.cells[1].Machine().Token() != 1 {
+							if a.reply.Claim.Token != 1 || c.cells[1].Machine().LastToken() != 1 {
 								t.Fatalf("the grant has token %d and the cell's newest token is %d, want 1 and 1",
-									a.reply.Claim.Token, c.cells[1].Machine().Token())
+									a.reply.Claim.Token, c.cells[1].Machine().LastToken())
 							}
 						default:
 							expectOutcome(t, a, "code 15")
@@ -339,7 +339,7 @@ func TestFollowerThatBecomesLeaderRespondsToRequestsItHadForwarded(t *testing.T)
 	a := c.submitOp(2, openSession(1, 1000))
 	b := c.submitOp(2, breakLock(1))
 	c.cells[2].undelivered = nil
-	c.cells[1].Unlead(2)
+	c.cells[1].StepDown(2)
 	c.term++
 	c.commitEntries(nil)
 	c.cells[2].Lead(c.term)
@@ -352,7 +352,7 @@ func TestFollowerThatBecomesLeaderRespondsToRequestsItHadForwarded(t *testing.T)
 // applied an entry of its own term.
 func TestNewLeaderHoldsRequestsUntilItAppliesAnEntryOfItsTerm(t *testing.T) {
 	c := newCluster(t, 1, nil)
-	c.cells[1].Unlead(1)
+	c.cells[1].StepDown(1)
 	a := c.submitOp(1, openSession(1, 1000))
 	c.cells[1].RecordKeepAlive(1, 1)
 	c.cells[1].Tick(time.Second)

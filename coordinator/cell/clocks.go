@@ -277,12 +277,12 @@ func compensateApplyLag(extrapolated int64, readings []int64) int64 {
 func (l *clockSync) timeForProposal() (millis int64, correction bool) {
 	millis, extrapolated := l.wallTime()
 	l.setBase(millis, true)
-	return millis, exceedsDrift(millis, extrapolated) || l.machine.Wall()-millis >= minCorrectionMillis
+	return millis, exceedsDrift(millis, extrapolated) || l.machine.WallMillis()-millis >= minCorrectionMillis
 }
 
 // onApplied adopts the wall time of a snapshot, or of another leader's entries.
 func (l *clockSync) onApplied() {
-	wall := l.machine.Wall()
+	wall := l.machine.WallMillis()
 	if wall != l.appliedMillis {
 		l.appliedMillis, l.appliedAt = wall, l.now
 	}
@@ -295,7 +295,7 @@ func (l *clockSync) onApplied() {
 // change before or after it applies the entry that corrects the time, so the sum includes that difference.
 func (l *clockSync) timeAndCorrection() (now, moved int64) {
 	now, _ = l.wallTime()
-	moved = l.machine.Moved()
+	moved = l.machine.CorrectionMillis()
 	by := now - l.appliedMillis - (l.now - l.appliedAt).Milliseconds()
 	if l.appliedMillis != 0 && (by <= -minCorrectionMillis || by >= maxApplyLagMillis) {
 		moved += by

@@ -49,7 +49,7 @@ func (c *skewedCluster) silenceAllButTwo() {
 
 // clockError returns how far the cell's time is ahead of the true time.
 func (c *skewedCluster) clockError() time.Duration {
-	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
+	return time.Duration(c.cells[c.leader].Machine().WallMillis()-firstMillis)*time.Millisecond - c.now
 }
 
 // TestWallTimeIgnoresAMinorityOfWrongClocks checks that the cell's wall time is correct regardless of a minority of wrong clocks, of
@@ -85,7 +85,7 @@ func TestWallTimeIgnoresAMinorityOfWrongClocks(t *testing.T) {
 				rt.Fatalf("the cell's time is off by %v, want at most 1s (clock errors %v, leader %d)", wrong, c.offsets, c.leader)
 			}
 		}
-		if moved := c.cells[c.leader].Machine().Moved(); moved != 0 {
+		if moved := c.cells[c.leader].Machine().CorrectionMillis(); moved != 0 {
 			rt.Fatalf("the cell's time was corrected by %d ms, want no correction", moved)
 		}
 	})
@@ -102,16 +102,16 @@ func TestWallTimeRecoversAfterMajorityOfClocksIsCorrected(t *testing.T) {
 			}
 			c.advanceClocks(6 * time.Second)
 			m := c.cells[1].Machine()
-			moved := time.Duration(m.Moved()) * time.Millisecond
+			moved := time.Duration(m.CorrectionMillis()) * time.Millisecond
 			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || (moved-off).Abs() > time.Second {
 				t.Fatalf("%d nodes: the cell's time is off by %v and was moved by %v, want both within 1s of the majority's offset, %v",
 					n, wrong, moved, off)
 			}
 			clear(c.offsets)
 			c.advanceClocks(6 * time.Second)
-			if wrong := c.clockError(); wrong.Abs() > time.Second || max(m.Moved(), -m.Moved()) > 1000 {
+			if wrong := c.clockError(); wrong.Abs() > time.Second || max(m.CorrectionMillis(), -m.CorrectionMillis()) > 1000 {
 				t.Errorf("%d nodes, clocks corrected from %v: the cell's time is off by %v and moved by %d ms, want both within 1s",
-					n, off, wrong, m.Moved())
+					n, off, wrong, m.CorrectionMillis())
 			}
 		}
 	}

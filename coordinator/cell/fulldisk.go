@@ -14,7 +14,7 @@ func mayUseReserve(op machine.Op) bool {
 	case *machine.RecordAudit, *machine.Login:
 		return true
 	}
-	return op.Relieves()
+	return op.FreesResources()
 }
 
 // returnDeferrable removes the commands that may not use the reserve from the leader's queues, and reports whether there were any.

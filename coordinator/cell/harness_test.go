@@ -109,7 +109,7 @@ func (c *cluster) electLeader(leader raftnode.NodeID) {
 	c.term++
 	for _, id := range c.nodeIDs() {
 		if id != leader {
-			c.cells[id].Unlead(leader)
+			c.cells[id].StepDown(leader)
 		}
 	}
 	c.commitEntries(nil)
@@ -119,7 +119,7 @@ func (c *cluster) electLeader(leader raftnode.NodeID) {
 // loseLeader makes all nodes forget the leader.
 func (c *cluster) loseLeader() {
 	for _, id := range c.nodeIDs() {
-		c.cells[id].Unlead(0)
+		c.cells[id].StepDown(0)
 	}
 }
 

@@ -108,7 +108,7 @@ func newUpgradingCluster(t *testing.T) *upgradingCluster {
 		cfg.ClusterLevel = func() machine.Level { return r.clusterLevel }
 	})
 	for _, n := range r.cells {
-		n.ownReport.Can = nextLevel
+		n.ownReport.MaxLevel = nextLevel
 	}
 	return r
 }
@@ -122,7 +122,7 @@ func (r *upgradingCluster) exchangeReports(except ...raftnode.NodeID) {
 			r.cells[id].broadcastReport()
 			if l, ok := r.floors[id]; ok && !slices.Contains(except, id) {
 				delete(r.floors, id)
-				r.cells[id].Floored(l)
+				r.cells[id].FloorStored(l)
 			}
 		}
 		for _, id := range r.nodeIDs() {
@@ -162,7 +162,7 @@ func TestFeatureLevelDoesNotRiseWhileAnyNodeIsNotReady(t *testing.T) {
 		except raftnode.NodeID
 		during func(r *upgradingCluster)
 	}{
-		"a node of the previous release":    {during: func(r *upgradingCluster) { r.cells[2].ownReport.Can = machine.Newest }},
+		"a node of the previous release":    {during: func(r *upgradingCluster) { r.cells[2].ownReport.MaxLevel = machine.Newest }},
 		"a follower's floor is not on disk": {except: 3},
 		"the leader's floor is not on disk": {except: 1},
 		"an unreachable node":               {during: func(r *upgradingCluster) { r.cells[2].sendFails = true }},

@@ -110,7 +110,7 @@ func (c *Cell) receiveCommands(from raftnode.NodeID, commands []byte) {
 			continue
 		}
 		c.lastForwarded[from] = cmd.Request
-		if !c.leading || (len(c.proposalQueue) > c.cfg.MaxQueue && !cmd.Op.Relieves()) {
+		if !c.leading || (len(c.proposalQueue) > c.cfg.MaxQueue && !cmd.Op.FreesResources()) {
 			c.queueRejection(from, cmd.Request)
 			continue
 		}

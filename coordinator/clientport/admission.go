@@ -7,9 +7,9 @@ type EvictionCost int
 
 // The eviction costs, from lowest to highest.
 const (
-	Idle  EvictionCost = iota // the client loses nothing
-	InUse                     // the client loses a call, or work that it can resume on another connection
-	Holds                     // the client loses something that ends with the connection, such as a lock
+	Idle     EvictionCost = iota // the client loses nothing
+	InUse                        // the client loses a call, or work that it can resume on another connection
+	HasState                     // the client loses something that ends with the connection, such as a lock
 )
 
 // Use is an activity in progress on a connection, such as a call or a stream.
@@ -53,8 +53,8 @@ func (c *Conn) AcquireSlot(d RequestKind, name string, administers func() bool) 
 // Placed reports whether the connection has been assigned a connection slot.
 func (c *Conn) Placed() bool { return c.listener == nil || c.admitted.Load() }
 
-// Asked records the time of the client's latest request, from which the connection's idle time is counted.
-func (c *Conn) Asked(at time.Time) { c.lastRequestAt.Store(at.UnixNano()) }
+// RecordRequest records the time of the client's latest request, from which the connection's idle time is counted.
+func (c *Conn) RecordRequest(at time.Time) { c.lastRequestAt.Store(at.UnixNano()) }
 
 // BeginUse registers an activity on the connection, which raises the cost of evicting the connection. Call the returned function
 // when the activity ends.

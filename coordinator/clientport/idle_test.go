@@ -19,24 +19,24 @@ func TestEvictIdleClosesLongestIdleConnectionsAndSparesHolders(t *testing.T) {
 		return c
 	}
 	open("with a call", 9*time.Hour).BeginUse(&Use{})
-	open("with a held lock", 9*time.Hour).BeginUse(&Use{Weight: func() EvictionCost { return Holds }})
+	open("with a held lock", 9*time.Hour).BeginUse(&Use{Weight: func() EvictionCost { return HasState }})
 	twoLeases := open("with a long and a short lease", 9*time.Hour)
 	twoLeases.MarkInUseFor(time.Hour)
 	twoLeases.MarkInUseFor(0)
-	open("with a recent request", 9*time.Hour).Asked(time.Now())
+	open("with a recent request", 9*time.Hour).RecordRequest(time.Now())
 	open("new", 0)
 	attaching := open("with a new stream", time.Second)
 	attaching.BeginUse(&Use{Weight: func() EvictionCost { return Idle }})
-	attaching.Asked(time.Now())
-	open("new, with a finished call", time.Second).Asked(time.Now())
-	open("leaked", 2*time.Hour).Asked(time.Now().Add(-time.Hour))
+	attaching.RecordRequest(time.Now())
+	open("new, with a finished call", time.Second).RecordRequest(time.Now())
+	open("leaked", 2*time.Hour).RecordRequest(time.Now().Add(-time.Hour))
 	open("silent", time.Hour)
 
 	if got := l.IdleConnections(); got != 4 {
 		t.Errorf("%d connections are idle, want 4", got)
 	}
 	standby := open("standby", time.Minute)
-	standby.Asked(time.Now())
+	standby.RecordRequest(time.Now())
 	if err := l.admitStandby(standby); err != nil {
 		t.Fatal(err)
 	}

@@ -47,7 +47,7 @@ func (h *testLimiter) requestSlot(d RequestKind, who Client, weight EvictionCost
 	h.Helper()
 	c, _ = h.connect("10.0.0.9")
 	c.BeginUse(&Use{Weight: func() EvictionCost { return weight }})
-	c.Asked(h.now)
+	c.RecordRequest(h.now)
 	victim, err = h.assignSlot(c, d, who, h.now)
 	return c, victim, err
 }
@@ -130,10 +130,10 @@ func TestFullLimiterEvictsOnlyIdleClientsOrThoseWithMostSlots(t *testing.T) {
 			yields: true,
 			placed: true,
 		},
-		"a lock holder is not evicted for a handshake": {has: "bob", weight: Holds, demand: Handshake, who: ann},
+		"a lock holder is not evicted for a handshake": {has: "bob", weight: HasState, demand: Handshake, who: ann},
 		"a lock holder is not evicted for its own client": {
 			has:     "bob",
-			weight:  Holds,
+			weight:  HasState,
 			demand:  LongLived,
 			who:     Client{Name: "bob"},
 			later:   time.Hour,
@@ -192,10 +192,10 @@ func TestFullLimiterEvictsOnlyIdleClientsOrThoseWithMostSlots(t *testing.T) {
 // TestAdministratorsCannotTakeAllReservedSlots checks that administrators cannot take all reserved slots, which every new connection needs.
 func TestAdministratorsCannotTakeAllReservedSlots(t *testing.T) {
 	h := newTestLimiter(t, 64)
-	h.fill("root", Holds)
+	h.fill("root", HasState)
 	refused := 0
 	for range 10 {
-		if _, _, err := h.requestSlot(LongLived, Client{Name: "root", Administers: true}, Holds); err != nil {
+		if _, _, err := h.requestSlot(LongLived, Client{Name: "root", Administers: true}, HasState); err != nil {
 			refused++
 		}
 	}
@@ -208,11 +208,11 @@ func TestAdministratorsCannotTakeAllReservedSlots(t *testing.T) {
 func TestClientsWithFewConnectionsAreNotEvicted(t *testing.T) {
 	h := newTestLimiter(t, 64)
 	for i := range 56 {
-		if _, _, err := h.requestSlot(LongLived, Client{Name: fmt.Sprint("team-", i/3)}, Holds); err != nil {
+		if _, _, err := h.requestSlot(LongLived, Client{Name: fmt.Sprint("team-", i/3)}, HasState); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, Holds)
+	_, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, HasState)
 	if !strings.Contains(fmt.Sprint(err), "too many connections") || victim != nil {
 		t.Errorf("assignSlot evicted the connection %v and returned the error %v, want no eviction and \"too many connections\"",
 			victim, err)

@@ -277,7 +277,7 @@ func (l *Listener) Shutdown() {
 type Stats struct {
 	Connections                 int    // connections that are open now
 	Accepted, Limited, Failures uint64 // connections accepted; connections rejected or evicted at the connection limit; failed accept calls
-	CrowdedOut                  uint64 // connections closed because incomplete messages used too much memory
+	EvictedForMemory            uint64 // connections closed because incomplete messages used too much memory
 	Received, Sent              uint64 // bytes received from and sent to clients
 	Unfinished                  int64  // bytes now reserved for incomplete messages
 	HandshakesBackedUp          bool   // many TLS handshakes have recently waited for CPU time
@@ -290,6 +290,7 @@ func (l *Listener) Stats() Stats {
 	return Stats{
 		HandshakesBackedUp: l.handshakes.IsBackedUp(),
 		Connections:        len(l.limiter.conns), Accepted: l.accepted.Load(), Limited: l.overLimit.Load(), Failures: l.acceptErrors.Load(),
-		CrowdedOut: l.inbound.evictions.Load(), Received: l.bytesIn.Load(), Sent: l.bytesOut.Load(), Unfinished: l.inbound.usedBytes(),
+		EvictedForMemory: l.inbound.evictions.Load(), Received: l.bytesIn.Load(), Sent: l.bytesOut.Load(),
+		Unfinished: l.inbound.usedBytes(),
 	}
 }

@@ -5,7 +5,7 @@ import "errors"
 // A standby is a TLS connection that its client keeps for a failover. It has no connection slot, and is the first connection to be
 // closed when the node needs memory or reaches its connection limit. It becomes an ordinary connection with [Conn.AcquireSlot].
 
-var errNoRoomForStandby = errors.New("too many connections to accept a standby")
+var errNoStandbySlot = errors.New("too many connections to accept a standby")
 
 // IsStandby reports whether the connection is a standby, which needs no slot for requests that only check the connection.
 func (c *Conn) IsStandby() bool {
@@ -20,7 +20,7 @@ func (l *Listener) admitStandby(c *Conn) error {
 	defer l.mu.Unlock()
 	p := &l.limiter
 	if _, open := p.conns[c]; !open || len(p.conns) > p.maxConns-p.reservedSlots {
-		return errNoRoomForStandby
+		return errNoStandbySlot
 	}
 	p.removeFromUnadmitted(c)
 	c.slot.standbyEntry = p.standbys.PushBack(c)

@@ -59,7 +59,7 @@ type entry struct {
 // to write a job's record. isResolved reports whether the client has since got the permission, or has been removed.
 func (t *Tracker) Note(identity, host string, need rbac.Need, now int64, isResolved func() bool) {
 	kind, name, ok := subjectOf(need)
-	if !ok || identity == rbac.Anonymous || !t.makeRoom(identity, now) {
+	if !ok || identity == rbac.Anonymous || !t.reserveEntry(identity, now) {
 		return
 	}
 	list := slices.DeleteFunc(t.byIdentity[identity], func(e *entry) bool { return now-e.last > maxReported.Milliseconds() })
@@ -100,8 +100,8 @@ func subjectOf(need rbac.Need) (kind rbac.Kind, name string, ok bool) {
 
 func compareLast(a, b *entry) int { return cmp.Compare(a.last, b.last) }
 
-// makeRoom reports whether the tracker can follow an identity.
-func (t *Tracker) makeRoom(identity string, now int64) bool {
+// reserveEntry reports whether the tracker can follow an identity.
+func (t *Tracker) reserveEntry(identity string, now int64) bool {
 	if t.byIdentity == nil {
 		t.byIdentity = map[string][]*entry{}
 	}

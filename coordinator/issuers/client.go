@@ -26,9 +26,9 @@ type client struct {
 
 func newClient(issuer *rbac.Issuer) (*client, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if issuer.Authorities != "" {
+	if issuer.CACerts != "" {
 		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM([]byte(issuer.Authorities)) {
+		if !conf.RootCAs.AppendCertsFromPEM([]byte(issuer.CACerts)) {
 			return nil, errors.New("the issuer's CA bundle contains no certificate")
 		}
 	}

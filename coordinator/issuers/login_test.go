@@ -37,7 +37,7 @@ func TestOIDCScopesAndPromptAreChosenFromDiscoveryDocument(t *testing.T) {
 func newLoginIssuer(t *testing.T) (*openid.Provider, *rbac.Issuer) {
 	p := openid.New(t)
 	p.Refresh = "first"
-	return p, &rbac.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
+	return p, &rbac.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, CACerts: p.Authorities(), Login: true}
 }
 
 // TestReusedRefreshTokenReturnsSameNewTokensUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh

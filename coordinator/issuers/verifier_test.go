@@ -69,7 +69,7 @@ func (m *mockIssuer) keys() string {
 // recordWithoutKeys returns the issuer's configuration without keys, so that the verifier must fetch them.
 func (m *mockIssuer) recordWithoutKeys() *rbac.Issuer {
 	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.server.Certificate().Raw})
-	return &rbac.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Authorities: string(cert)}
+	return &rbac.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", CACerts: string(cert)}
 }
 
 // claims returns the claims of a service account token with the given changes. A nil value deletes a claim.

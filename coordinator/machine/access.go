@@ -10,11 +10,11 @@ import (
 // Access lists the permissions and sessions that a request needs when authentication is enabled. The request is allowed or
 // denied as a whole.
 type Access struct {
-	Rights   []rbac.Need
+	Needs    []rbac.Need
 	Sessions []UsedSession
-	Takes    bool // the identity needs an acquire or write permission on at least one name
-	Part     bool // having the single entry of Rights for at least one name suffices, because the response is filtered
-	Own      bool // an authenticated identity without the single entry of Rights still gets a response about itself
+	Acquires bool // the identity needs an acquire or write permission on at least one name
+	Part     bool // having the single entry of Needs for at least one name suffices, because the response is filtered
+	Own      bool // an authenticated identity without the single entry of Needs still gets a response about itself
 }
 
 // UsedSession is a session that a request uses. A session belongs to the identity that opened it.
@@ -22,13 +22,13 @@ type UsedSession struct {
 	ID sessions.ID
 	// Others is the permission on sessions that lets another identity make the request. If it is 0, only the owner may.
 	Others rbac.Verbs
-	// Takes is set if the request gives the session a lock or key. A session without an owner may not acquire anything new.
-	Takes bool
+	// Acquires is set if the request gives the session a lock or key. A session without an owner may not acquire anything new.
+	Acquires bool
 }
 
 // RequirePermission returns an Access that requires a single permission.
 func RequirePermission(k rbac.Kind, v rbac.Verbs, names rbac.Range) Access {
-	return Access{Rights: []rbac.Need{{Kind: k, Verb: v, Names: names}}}
+	return Access{Needs: []rbac.Need{{Kind: k, Verb: v, Names: names}}}
 }
 
 // observeSessionsNeed is a permission that every authenticated identity has in part, namely for its own sessions.
@@ -37,11 +37,11 @@ var observeSessionsNeed = rbac.Need{Kind: rbac.Sessions, Verb: rbac.Observe, Nam
 // Authorize reports whether the permissions in held allow the request, and otherwise which permission is missing. If the request is
 // denied and missing is nil, the identity has no acquire or write permission at all.
 func (n *Access) Authorize(held *rbac.Permissions) (missing *rbac.Need, allowed bool) {
-	if (n.Part && held.Some(n.Rights[0])) || (n.Own && held.Some(observeSessionsNeed)) {
+	if (n.Part && held.Some(n.Needs[0])) || (n.Own && held.Some(observeSessionsNeed)) {
 		return nil, true
 	}
-	missing = held.Missing(n.Rights)
-	return missing, missing == nil && (!n.Takes || held.MayAcquireOrWrite())
+	missing = held.Missing(n.Needs)
+	return missing, missing == nil && (!n.Acquires || held.MayAcquireOrWrite())
 }
 
 // Verdict is the result of checking whether an identity may use a session.
@@ -67,7 +67,7 @@ func (s UsedSession) Authorize(owner, identity string, held *rbac.Permissions) V
 		return Foreign
 	case owner != "":
 		return Foreign
-	case s.Takes:
+	case s.Acquires:
 		return Unowned
 	}
 	return Allowed
@@ -81,10 +81,10 @@ func acquireAccess(o *Acquire) Access {
 		session [1]UsedSession
 		right   [1]rbac.Need
 	}{}
-	buf.session[0] = UsedSession{ID: o.Session, Takes: true}
-	n := Access{Sessions: buf.session[:], Rights: buf.right[:0]}
+	buf.session[0] = UsedSession{ID: o.Session, Acquires: true}
+	n := Access{Sessions: buf.session[:], Needs: buf.right[:0]}
 	for i := range o.Items {
-		n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Locks, Verb: rbac.Acquire, Names: rbac.Exactly(string(o.Items[i].Name))})
+		n.Needs = append(n.Needs, rbac.Need{Kind: rbac.Locks, Verb: rbac.Acquire, Names: rbac.Exactly(string(o.Items[i].Name))})
 	}
 	return n
 }
@@ -97,7 +97,7 @@ func electionAccess(id sessions.ID, election locks.Name) Access {
 		return RequirePermission(rbac.Elections, rbac.Break, name)
 	}
 	n := RequirePermission(rbac.Elections, rbac.Acquire, name)
-	n.Sessions = []UsedSession{{ID: id, Takes: true}}
+	n.Sessions = []UsedSession{{ID: id, Acquires: true}}
 	return n
 }
 
@@ -118,20 +118,20 @@ func (n *Access) addTxn(t *store.Txn) {
 	for i := range t.Compares {
 		c := &t.Compares[i]
 		if c.Target == store.TargetHeldLock { // the token may belong to a lock or to an election
-			n.Rights = append(n.Rights, ReadPermission(store.Locks, c.Key, ""), ReadPermission(store.Elections, c.Key, ""))
+			n.Needs = append(n.Needs, ReadPermission(store.Locks, c.Key, ""), ReadPermission(store.Elections, c.Key, ""))
 		} else {
-			n.Rights = append(n.Rights, ReadPermission(store.Keys, c.Key, c.End))
+			n.Needs = append(n.Needs, ReadPermission(store.Keys, c.Key, c.End))
 		}
 	}
 	for _, ops := range [...][]store.Op{t.Success, t.Failure} {
 		for i := range ops {
 			switch x := &ops[i]; {
 			case x.Range != nil:
-				n.Rights = append(n.Rights, ReadPermission(x.Range.Space, x.Range.Key, x.Range.End))
+				n.Needs = append(n.Needs, ReadPermission(x.Range.Space, x.Range.Key, x.Range.End))
 			case x.Put != nil:
 				n.addPut(x.Put)
 				if x.Put.Session != 0 {
-					n.Sessions = append(n.Sessions, UsedSession{ID: sessions.ID(x.Put.Session), Takes: true})
+					n.Sessions = append(n.Sessions, UsedSession{ID: sessions.ID(x.Put.Session), Acquires: true})
 				}
 			case x.Delete != nil:
 				n.addWrite(x.Delete.Key, x.Delete.End, x.Delete.Prev)
@@ -158,9 +158,9 @@ func (n *Access) addPut(p *store.PutOp) {
 // addWrite adds the write permission for a key range. If prev is set, the write returns the previous values, and also needs the
 // read permission.
 func (n *Access) addWrite(key, end string, prev bool) {
-	n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.OfKeys(key, end)})
+	n.Needs = append(n.Needs, rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.OfKeys(key, end)})
 	if prev {
-		n.Rights = append(n.Rights, ReadPermission(store.Keys, key, end))
+		n.Needs = append(n.Needs, ReadPermission(store.Keys, key, end))
 	}
 }
 

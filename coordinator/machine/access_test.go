@@ -12,7 +12,7 @@ import (
 // it. A session without an owner may release what it holds, but may acquire nothing.
 func TestSessionUseNeedsOwnershipOrPermission(t *testing.T) {
 	var none rbac.Permissions
-	own, takes, breaks := UsedSession{ID: 1}, UsedSession{ID: 1, Takes: true}, UsedSession{ID: 1, Others: rbac.Break}
+	own, takes, breaks := UsedSession{ID: 1}, UsedSession{ID: 1, Acquires: true}, UsedSession{ID: 1, Others: rbac.Break}
 	for _, x := range []struct {
 		what  string
 		s     UsedSession
@@ -45,10 +45,10 @@ func TestTxnNeedsPermissionsOfBothBranches(t *testing.T) {
 	write := func(key string) rbac.Need {
 		return rbac.Need{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly(key)}
 	}
-	if want := []rbac.Need{write("a"), write("b"), write("c"), ReadPermission(store.Keys, "c", "")}; !slices.Equal(n.Rights, want) {
-		t.Errorf("the transaction needs the permissions %v, want %v", n.Rights, want)
+	if want := []rbac.Need{write("a"), write("b"), write("c"), ReadPermission(store.Keys, "c", "")}; !slices.Equal(n.Needs, want) {
+		t.Errorf("the transaction needs the permissions %v, want %v", n.Needs, want)
 	}
-	if want := []UsedSession{{ID: 1, Takes: true}, {ID: 2, Takes: true}}; !slices.Equal(n.Sessions, want) {
+	if want := []UsedSession{{ID: 1, Acquires: true}, {ID: 2, Acquires: true}}; !slices.Equal(n.Sessions, want) {
 		t.Errorf("the transaction needs the sessions %v, want %v", n.Sessions, want)
 	}
 }
@@ -61,7 +61,7 @@ func TestSequentialKeyPutNeedsKeyAndCounterPermissions(t *testing.T) {
 		{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.OfKeys("q0", "q:")},
 		{Kind: rbac.Keys, Verb: rbac.Write, Names: rbac.Exactly("n")}, ReadPermission(store.Keys, "n", ""),
 	}
-	if !slices.Equal(n.Rights, want) {
-		t.Errorf("the put of a sequential key needs the permissions %v, want %v", n.Rights, want)
+	if !slices.Equal(n.Needs, want) {
+		t.Errorf("the put of a sequential key needs the permissions %v, want %v", n.Needs, want)
 	}
 }

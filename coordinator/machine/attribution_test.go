@@ -94,7 +94,7 @@ func TestLockHistoryKeepsHolderIdentityAfterSessionEnds(t *testing.T) {
 	}
 	x.applyOp("", &EndSession{Session: thief, Why: locks.Closed})
 	x.applyOp("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
-	x.applyOp("", &Release{Request: Request{nobody, 2, 1}, Name: "other", Token: x.m.Token()})
+	x.applyOp("", &Release{Request: Request{nobody, 2, 1}, Name: "other", Token: x.m.LastToken()})
 	for range 100 { // until the history of those locks is dropped
 		x.applyOp("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
@@ -148,9 +148,9 @@ func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 			t.Errorf("the audit log has %d events of %q, want all %d", of[who], who, n)
 		}
 	}
-	if of["k8s/team-a/cron delete"] < 5 || newest != x.m.Audited() {
+	if of["k8s/team-a/cron delete"] < 5 || newest != x.m.LastAuditNumber() {
 		t.Errorf("the audit log has the event counts %v and the newest event %d, want at least 5 deletes by k8s/team-a/cron and event %d",
-			of, newest, x.m.Audited())
+			of, newest, x.m.LastAuditNumber())
 	}
 	if err := x.m.Check(); err != nil {
 		t.Error(err)

@@ -17,7 +17,7 @@ func newEnforcingReplica(t *testing.T) *replica {
 	} {
 		changes = append(changes, rbac.Change{Item: x})
 	}
-	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: changes}); p[0].Code != OK {
+	if p := applyOps(t, r.m, &ChangeRights{IsLocal: true, Changes: changes}); p[0].Code != OK {
 		t.Fatalf("enabling access control was rejected: %s", p[0].Message)
 	}
 	return r
@@ -39,7 +39,7 @@ func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 // restriction of permissions.
 func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 	r := newEnforcingReplica(t)
-	old := r.m.Rights().AuthRevision()
+	old := r.m.PermissionTable().AuthRevision()
 	if p := r.applyAuthorizedAt(t, old, openSessionOp(1, "a/x")); p.Code != OK {
 		t.Fatalf("opening a session returned code %d (%s), want OK", p.Code, p.Message)
 	}
@@ -58,7 +58,7 @@ func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 // it holds.
 func TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks(t *testing.T) {
 	r := newEnforcingReplica(t)
-	now := r.m.Rights().AuthRevision()
+	now := r.m.PermissionTable().AuthRevision()
 	mine := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session
 	other := r.applyAuthorizedAt(t, now, openSessionOp(2, "a/y")).Session
 	held := &Acquire{Request: Request{Session: mine, Sequence: 1}, Items: []locks.Item{{Name: "mine"}}}

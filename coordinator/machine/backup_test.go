@@ -64,7 +64,7 @@ func TestBackupRestoresSameStateAsFullSnapshot(t *testing.T) {
 			w.learnHolders(r.m)
 		}
 		amendedBytes, isDefault := rapid.SampledFrom([]int{0, 10, 20_000}).Draw(rt, "amended"), rapid.Bool().Draw(rt, "default cell")
-		millis := rapid.SampledFrom([]int64{r.m.Wall() + 1000, year2027}).Draw(rt, "restore time")
+		millis := rapid.SampledFrom([]int64{r.m.WallMillis() + 1000, year2027}).Draw(rt, "restore time")
 		restore := func(snapshot func(*Machine) *store.Snapshot) (m *Machine, size int) {
 			state := readSnapshot(snapshot(r.m))
 			m = loadBackup(rt, r.m, state)
@@ -76,7 +76,7 @@ func TestBackupRestoresSameStateAsFullSnapshot(t *testing.T) {
 				err = m.Renew(Renewal{CellIncarnation: 7, Millis: millis})
 			} else { // The restore exports the cell to a second backup, which the node loads.
 				m = loadBackup(rt, m, readSnapshot(snapshot(m)))
-				err = m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{CellIncarnation: 7, Began: millis, Level: Newest}})
+				err = m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{CellIncarnation: 7, CreatedMillis: millis, Level: Newest}})
 			}
 			if err != nil {
 				rt.Fatal(err)

@@ -328,7 +328,7 @@ func BenchmarkEnd(b *testing.B) {
 		open := &OpenSession{TTL: 3_600_000}
 		open.Nonce[0], open.Nonce[1], open.Nonce[2] = 2, byte(i), byte(i>>8)
 		apply(open)
-		id := m.sessions.Last()
+		id := m.sessions.LastID()
 		for q := range sessions.Sequence(n) {
 			apply(&Acquire{Request: Request{id, q + 1, q}, Items: []locks.Item{{Name: locks.Name(fmt.Sprintf("held/%08d", q))}}})
 		}

@@ -14,7 +14,7 @@ func TestMonitorRoleExistsFromLevel7(t *testing.T) {
 	}{6: {NotFound, 4}, 7: {OK, 6}} {
 		m := New(Limits{})
 		defer m.Close()
-		grant := &ChangeRights{Near: true, Changes: []rbac.Change{{Item: &rbac.Grant{To: "prometheus", Role: "monitor"}}}}
+		grant := &ChangeRights{IsLocal: true, Changes: []rbac.Change{{Item: &rbac.Grant{To: "prometheus", Role: "monitor"}}}}
 		m.Begin()
 		if err := m.Apply(1, 1, Command{Origin: 1, Request: 1, Op: grant}.Append((&Header{Level: level}).Append(nil))); err != nil {
 			t.Fatal(err)

@@ -77,7 +77,7 @@ func (l *directoryDriver) applyOp(op Op) Reply {
 	h := Header{Level: Newest, Millis: l.millis, Corrects: true}
 	l.m.Begin()
 	err := l.m.Apply(index+1, max(term, 1),
-		Command{Origin: 1, Request: 1, AuthRevision: l.m.Rights().AuthRevision(), Op: op}.Append(h.Append(nil)))
+		Command{Origin: 1, Request: 1, AuthRevision: l.m.PermissionTable().AuthRevision(), Op: op}.Append(h.Append(nil)))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -236,14 +236,14 @@ func TestFencingTokensKeepIncreasingWhenACellIsRecreated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if uint64(m.Token()) < highest {
-				t.Fatalf("the new cell's tokens continue at %d, want at least %d", m.Token(), highest)
+			if uint64(m.LastToken()) < highest {
+				t.Fatalf("the new cell's tokens continue at %d, want at least %d", m.LastToken(), highest)
 			}
 			if err := m.Check(); err != nil {
 				t.Fatal(err)
 			}
 			// Assume that the cell issues tokens at the maximum rate for 400 ms.
-			highest = max(uint64(m.Token())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000)))
+			highest = max(uint64(m.LastToken())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000)))
 			m.Close()
 		}
 		return c
@@ -289,10 +289,10 @@ func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 		t.Fatal("two initial states that were built from the same directory row differ, want identical snapshots")
 	}
 	valid := func(k Key) bool {
-		_, ok := c.m.Rights().Identify(k.ID, k.Hash, 0)
+		_, ok := c.m.PermissionTable().Identify(k.ID, k.Hash, 0)
 		return ok
 	}
-	if got := c.m.Rights().Mode(); got != rbac.On {
+	if got := c.m.PermissionTable().Mode(); got != rbac.On {
 		t.Errorf("the initial state has authentication mode %v, want %v", got, rbac.On)
 	}
 	if !valid(key) {
@@ -301,8 +301,8 @@ func TestNewCellStateIsDeterministicAndHasItsAuthAndQuota(t *testing.T) {
 	if got := c.m.Store().Settings().QuotaBytes; got != 5<<20 {
 		t.Errorf("the initial state has a quota of %d bytes, want 5 MiB", got)
 	}
-	if c.m.Token() != 0 {
-		t.Errorf("the initial state has fencing token %d, want 0", c.m.Token())
+	if c.m.LastToken() != 0 {
+		t.Errorf("the initial state has fencing token %d, want 0", c.m.LastToken())
 	}
 	if c.m.CellIncarnation() != row.CellIncarnation {
 		t.Errorf("the initial state has the incarnation ID %d, want %d as in the directory row",

@@ -98,8 +98,8 @@ type CellRow struct {
 
 // Origin holds all parameters from which a cell's initial state is derived. It never changes.
 type Origin struct {
-	First []Seat // the initial members
-	Began int64  // creation time in Unix milliseconds
+	First         []Seat // the initial members
+	CreatedMillis int64  // creation time in Unix milliseconds
 	// CellIncarnation is the cell's incarnation ID: see [Machine.CellIncarnation].
 	CellIncarnation uint64
 	Level           Level
@@ -151,14 +151,14 @@ func (d *Directory) Created(name string, nonce uint64) *CellRow {
 func (d *Directory) lastCreation(name string) (millis int64) {
 	for _, c := range d.Cells {
 		if c.Name == name || d.maxDroppedLead != 0 { // a dropped row may have had the name, and is older than other rows
-			millis = max(millis, c.Began)
+			millis = max(millis, c.CreatedMillis)
 		}
 	}
 	return millis
 }
 
-// Carried returns the number of cells, excluding `default`, that have a wanted or leaving seat on a node.
-func (d *Directory) Carried(node uint64) (n int) {
+// CellCountOn returns the number of cells, excluding `default`, that have a wanted or leaving seat on a node.
+func (d *Directory) CellCountOn(node uint64) (n int) {
 	for _, c := range d.Cells {
 		if c.Seated(node) {
 			n++
@@ -272,7 +272,7 @@ func (c *CellRow) markDeleted() {
 	*c = CellRow{
 		Number:          c.Number,
 		Name:            c.Name,
-		Origin:          Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce},
+		Origin:          Origin{CreatedMillis: c.CreatedMillis, Lead: c.Lead, Nonce: c.Nonce},
 		Left:            slices.Concat(c.Left, c.Leaving, c.Wanted),
 		LastIncarnation: c.LastIncarnation,
 		Quorum:          c.Quorum,

@@ -43,7 +43,7 @@ func (c *CellRow) serialize(codec record.Codec) record.Codec {
 	}
 	record.Byte(&codec, &c.Level)
 	record.Byte(&codec, &c.Mode)
-	record.Int(&codec, &c.Began)
+	record.Int(&codec, &c.CreatedMillis)
 	record.Uint(&codec, &c.CellIncarnation)
 	record.Uint(&codec, &c.Settings.QuotaBytes)
 	record.Uint(&codec, &c.Settings.KeepRevisions)

@@ -88,8 +88,8 @@ func TestRecoveryTracksFormerVotersUntilTheyArePromotedAgain(t *testing.T) {
 func TestInPlaceRecoveryKeepsCountOfInstalledAdministrators(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
-	if err := l.m.Renew(Renewal{CellIncarnation: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
-		t.Errorf("the recovery left a count of %d installed administrators, error %v, want 1 and no error", l.m.Adopted(), err)
+	if err := l.m.Renew(Renewal{CellIncarnation: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.LastAdoption() != 1 {
+		t.Errorf("the recovery left a count of %d installed administrators, error %v, want 1 and no error", l.m.LastAdoption(), err)
 	}
 }
 

@@ -136,15 +136,15 @@ func (g *grantTables) Elections() *elections.Table { return g.elections }
 
 // ElectionView is the current state of an election, for display.
 type ElectionView struct {
-	Name     locks.Name
-	Record   elections.Record
-	Create   uint64             // revision at which the election's record was created
-	Mod      uint64             // revision of the record's latest change
-	Preempt  sessions.Time      // when the leader will be preempted unless something changes; 0 if never
-	Lost     *locks.LostGrant   // the former leader, if it keeps its place
-	Waiting  int                // the number of waiting candidates that can be elected
-	Aside    int                // the number of further candidates, which are set aside
-	Standing []WaitingCandidate // the first waiting candidates, in queue order; the candidates that are set aside come last
+	Name       locks.Name
+	Record     elections.Record
+	Create     uint64             // revision at which the election's record was created
+	Mod        uint64             // revision of the record's latest change
+	Preempt    sessions.Time      // when the leader will be preempted unless something changes; 0 if never
+	Lost       *locks.LostGrant   // the former leader, if it keeps its place
+	Waiting    int                // the number of waiting candidates that can be elected
+	Aside      int                // the number of further candidates, which are set aside
+	Candidates []WaitingCandidate // the first waiting candidates, in queue order; the candidates that are set aside come last
 }
 
 // WaitingCandidate is a waiting candidate with its position in the queue.
@@ -180,7 +180,7 @@ func (g *grantTables) ElectionOf(rec store.Record, candidates int) (v ElectionVi
 		for _, lost := range e.Lost() {
 			v.Lost, v.Record.Stopping = lost, lost.Until()
 		}
-		v.Waiting = e.Waiting()
+		v.Waiting = e.WaitingCount()
 		if at, ok := e.Preemption(); ok {
 			v.Preempt = at
 		}
@@ -189,12 +189,12 @@ func (g *grantTables) ElectionOf(rec store.Record, candidates int) (v ElectionVi
 		return v, true
 	}
 	g.elections.Candidates(v.Name, func(c *elections.Candidate) bool {
-		w := WaitingCandidate{Candidate: c, Position: len(v.Standing) + 1, Effective: c.Effective(g.now)}
+		w := WaitingCandidate{Candidate: c, Position: len(v.Candidates) + 1, Effective: c.Effective(g.now)}
 		if e != nil {
 			w.Preemptor = e.Preemptor(c)
 		}
-		v.Standing = append(v.Standing, w)
-		return len(v.Standing) < candidates
+		v.Candidates = append(v.Candidates, w)
+		return len(v.Candidates) < candidates
 	})
 	return v, true
 }

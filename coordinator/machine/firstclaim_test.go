@@ -77,7 +77,7 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	if c := again[2].FirstClaim.Claim; !c.Granted {
 		t.Errorf("after the release, the waiter's retry got the lock request %+v, want a granted one", c)
 	}
-	if n := r.m.Locks().Waiting(); n != 0 {
+	if n := r.m.Locks().WaitingCount(); n != 0 {
 		t.Errorf("after the release, %d lock requests wait, want 0", n)
 	}
 	applyOps(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
@@ -168,11 +168,11 @@ func TestOpenSessionWithAcquireKeepsOwnerAndLabelsAndObeysQuotas(t *testing.T) {
 		t.Errorf("the third session got %+v, want a rejection by the session quota and no reply to its acquire", p[2])
 	}
 	needs := ops[0].Access()
-	if !needs.Takes {
-		t.Error("OpenSession with an acquire has Access().Takes = false, want true because it takes a lock")
+	if !needs.Acquires {
+		t.Error("OpenSession with an acquire has Access().Acquires = false, want true because it takes a lock")
 	}
-	if len(needs.Rights) != 1 {
-		t.Errorf("the command needs the permissions %+v, want only the permission for its lock", needs.Rights)
+	if len(needs.Needs) != 1 {
+		t.Errorf("the command needs the permissions %+v, want only the permission for its lock", needs.Needs)
 	}
 	if len(needs.Sessions) != 0 {
 		t.Errorf("the command needs the sessions %+v, want none", needs.Sessions)

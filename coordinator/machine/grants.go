@@ -79,7 +79,7 @@ func (g *grantTables) nextStep() locks.Step {
 // hasSetValue reports whether the holder of a grant has set a value. It relies on the fact that nothing else changes a lock's
 // record while the lock is held exclusively.
 func (g *grantTables) hasSetValue(space store.Space, c *locks.Claim) bool {
-	rec, _ := g.store.Get(space, string(c.First()))
+	rec, _ := g.store.Get(space, string(c.FirstName()))
 	return rec.Mod > c.Revision && !slices.ContainsFunc(c.Items(), func(it locks.Item) bool { return it.Mode != locks.Exclusive })
 }
 
@@ -257,7 +257,7 @@ func (g *grantTables) waitingClaims(
 func (g *grantTables) recallCachedLocks(of []*sessions.Session, pick func(*sessions.Session, rbac.Kind, ...locks.Name) bool) {
 	for _, s := range of {
 		g.locks.WaitingOrCached(s.ID, func(c *locks.Claim) {
-			if c.IsCached() && pick(s, rbac.Locks, c.First()) {
+			if c.IsCached() && pick(s, rbac.Locks, c.FirstName()) {
 				(*lockSink)(g).Wanted(c)
 			}
 		})
@@ -352,9 +352,9 @@ func (g *grantTables) ClaimsOf(id sessions.ID) iter.Seq[*ClaimState] {
 	}
 }
 
-// Done returns the cluster time up to which all expired lock waits and delays have been processed. That is Now, unless work is
+// ExpiredUpTo returns the cluster time up to which all expired lock waits and delays have been processed. That is Now, unless work is
 // left for the next entry.
-func (g *grantTables) Done() sessions.Time {
+func (g *grantTables) ExpiredUpTo() sessions.Time {
 	if at, ok := g.locks.Due(); ok && at <= g.now {
 		return at - 1
 	}

@@ -27,7 +27,7 @@ func keyLimitsOf(q *rbac.Quota) store.Usage {
 
 // applyQuota passes the current key quota of a path to the store, and starts or stops counting its keys.
 func (k *keyQuotaCounter) applyQuota(path string) {
-	was, limit := k.store.Limited(path), keyLimitsOf(k.authority.rights.Quota(path))
+	was, limit := k.store.Limited(path), keyLimitsOf(k.authority.permissionTable.Quota(path))
 	k.store.Limit(path, limit)
 	at, counting := slices.BinarySearch(k.pendingPaths, path)
 	switch none := (store.Usage{}); {
@@ -58,7 +58,7 @@ func (k *keyQuotaCounter) finishCounting(at int) {
 
 // rebuild recounts the keys under each path, up to the point that counting had reached.
 func (k *keyQuotaCounter) rebuild() error {
-	k.authority.rights.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
+	k.authority.permissionTable.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
 		q := x.(*rbac.Quota)
 		if limit := keyLimitsOf(q); limit != (store.Usage{}) {
 			next, counting := k.store.Row(tableKeyCountCursor, []byte(q.Of))

@@ -30,7 +30,7 @@ const firstOpenField record.Field = 190
 // closedFields lists the fields of each closed level.
 var closedFields = [closedLevel + 1]map[string]record.Field{
 	4: {
-		"RightsFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
+		"PermissionFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
 		"Digests": 20, "Digest": 21, "ClaimLabels": 22, "WallCorrects": 30, "WallSteps": 31, "Losses": 35, "Sole": 36, "Ended": 37,
 		"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75,
 		"TxnCounters": 80, "TxnLarge": 81,
@@ -43,7 +43,7 @@ var closedFields = [closedLevel + 1]map[string]record.Field{
 		"RecordOperators": 130, "OperatorIdentity": 131, "NonceCreated": 133, "FirstClaim": 134,
 	},
 	6: {"ForceBreak": 140, "PinCapacity": 141, "RulesNumber": 149, "Unhealthy": 160},
-	7: {"Force": 180, "Stopping": 181, "Heir": 182, "EndedSession": 183, "CountersStart": 184},
+	7: {"Force": 180, "Stopping": 181, "DesignatedSuccessor": 182, "EndedSession": 183, "CountersStart": 184},
 }
 
 // closedKinds lists the commands of each closed level, in the order of their kinds.
@@ -250,7 +250,7 @@ func TestCellFromBackupStartsAtFeatureLevelSetAtCreation(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, CellIncarnation: 1, Began: year2027}})
+		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, CellIncarnation: 1, CreatedMillis: year2027}})
 		if (err != nil) != test.rejected {
 			t.Errorf("backup of level %d, cell of level %d: InitFromBackup returned the error %v, want %s",
 				test.backup, test.row, err, map[bool]string{true: "an error", false: "no error"}[test.rejected])

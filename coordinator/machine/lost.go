@@ -61,7 +61,8 @@ func (g *grantTables) readLostGrants() (ofLocks, ofElections []*locks.LostGrant,
 
 func describeSession(s *sessions.Session) locks.HolderSession {
 	return locks.HolderSession{
-		Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce, Heard: s.Heard(), Deadline: s.Deadline, DisconnectedAt: s.DisconnectedSince(),
+		Session: s.ID, Owner: s.Owner(), Nonce: s.Nonce,
+		RenewedAt: s.RenewedAt(), Deadline: s.Deadline, DisconnectedAt: s.DisconnectedSince(),
 	}
 }
 

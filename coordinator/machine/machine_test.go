@@ -66,8 +66,8 @@ func TestCommandWithNewerFieldIsMalformedUntilFeatureLevelRises(t *testing.T) {
 	if p := applyOps(t, m, o); p[0].Code != InvalidArgument {
 		t.Fatalf("below feature level 3, a Break with the field By got the reply %+v, want InvalidArgument", p[0])
 	}
-	if m.Malformed() != 1 {
-		t.Fatalf("%d commands are counted as malformed, want 1", m.Malformed())
+	if m.MalformedCount() != 1 {
+		t.Fatalf("%d commands are counted as malformed, want 1", m.MalformedCount())
 	}
 	if m.Locks().Held("a", 1) == nil {
 		t.Fatal("a break below its feature level released the lock")
@@ -100,8 +100,8 @@ func TestLogEntryWithMalformedHeaderIsCountedAndIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		if m.Malformed() != uint64(i+1) {
-			t.Fatalf("after the header %x, the malformed count is %d, want %d", header, m.Malformed(), i+1)
+		if m.MalformedCount() != uint64(i+1) {
+			t.Fatalf("after the header %x, the malformed count is %d, want %d", header, m.MalformedCount(), i+1)
 		}
 		if m.Now() != 0 {
 			t.Fatalf("after the malformed header %x, the cluster time is %d, want 0", header, m.Now())
@@ -274,8 +274,8 @@ func TestDuplicatesOfTimedOutLockRequestsAreNotQueuedAgain(t *testing.T) {
 			t.Fatalf("the duplicate of a timed-out acquire got the reply %+v, want WaitTimedOut", p)
 		}
 	}
-	if m.Locks().Waiting() != 0 {
-		t.Fatalf("%d delayed duplicates wait for the lock, want 0", m.Locks().Waiting())
+	if m.Locks().WaitingCount() != 0 {
+		t.Fatalf("%d delayed duplicates wait for the lock, want 0", m.Locks().WaitingCount())
 	}
 }
 

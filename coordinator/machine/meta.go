@@ -33,8 +33,8 @@ type cellMeta struct {
 
 // idCounters are the last numbers that the session, lock and election tables have issued. They are stored in the metadata row.
 type idCounters struct {
-	lastSession, lastAssignedSession   sessions.ID // see sessions.Table.Last and Given
-	lastClaimOrder, lastCandidateOrder uint64      // see locks.Table.Order
+	lastSession, lastAssignedSession   sessions.ID // see sessions.Table.LastID and LastOpenedID
+	lastClaimOrder, lastCandidateOrder uint64      // see locks.Table.LastOrder
 }
 
 func (m *cellMeta) append(b []byte, c idCounters) []byte {
@@ -154,14 +154,14 @@ func (m *cellMeta) CellIncarnation() uint64 { return m.incarnation }
 // Now returns the cluster time.
 func (m *cellMeta) Now() sessions.Time { return m.now }
 
-// Token returns the most recently issued fencing token.
-func (m *cellMeta) Token() locks.Token { return m.lastToken }
+// LastToken returns the most recently issued fencing token.
+func (m *cellMeta) LastToken() locks.Token { return m.lastToken }
 
-// Malformed returns the number of commands and headers that could not be decoded.
-func (m *cellMeta) Malformed() uint64 { return m.malformedCount }
+// MalformedCount returns the number of commands and headers that could not be decoded.
+func (m *cellMeta) MalformedCount() uint64 { return m.malformedCount }
 
-// Chain returns a checksum over all applied entries. It is equal on all nodes at the same index.
-func (m *cellMeta) Chain() uint64 { return m.logChecksum }
+// LogChecksum returns a checksum over all applied entries. It is equal on all nodes at the same index.
+func (m *cellMeta) LogChecksum() uint64 { return m.logChecksum }
 
 // Configured reports whether a Configure command has stored settings for the cell.
 func (m *cellMeta) Configured() bool { return m.settings != store.Settings{} }
@@ -169,5 +169,5 @@ func (m *cellMeta) Configured() bool { return m.settings != store.Settings{} }
 // MaxCellQuota is the largest quota that the other cells may set, in bytes; 0 if there is no maximum.
 func (m *cellMeta) MaxCellQuota() uint64 { return m.maxCellQuota }
 
-// Short returns the name of the node whose lack of memory stops the state from growing, or "" if there is none.
-func (m *cellMeta) Short() string { return m.lowMemoryNode }
+// LowMemoryNode returns the name of the node whose lack of memory stops the state from growing, or "" if there is none.
+func (m *cellMeta) LowMemoryNode() string { return m.lowMemoryNode }

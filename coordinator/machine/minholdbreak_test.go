@@ -24,7 +24,7 @@ func TestBreakAfterRestoreEndsMinimumHoldButNotLockDelay(t *testing.T) {
 	if p := applyAt(t, m, year2027, &Break{Name: "a", Token: grant.Claim.Token, Reason: "repaired"}); p.Code != OK {
 		t.Fatalf("the break was rejected: %s", p.Message)
 	}
-	if left := m.Locks().Get("a").Delayed() - m.Now(); left != 10*sessions.Second {
+	if left := m.Locks().Get("a").DelayedUntil() - m.Now(); left != 10*sessions.Second {
 		t.Errorf("the remaining lock delay is %d µs, want the holder's TTL of 10 s", left)
 	}
 }

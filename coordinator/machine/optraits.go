@@ -16,8 +16,8 @@ func (opDefaults) Owner() sessions.ID { return 0 }
 // Repeatable implements [Op].
 func (opDefaults) Repeatable() bool { return false }
 
-// Relieves implements [Op].
-func (opDefaults) Relieves() bool { return false }
+// FreesResources implements [Op].
+func (opDefaults) FreesResources() bool { return false }
 
 // idempotentOp is embedded in commands that belong to no session and are safe to apply twice.
 type idempotentOp struct{ opDefaults }
@@ -31,8 +31,8 @@ func (q *Request) Owner() sessions.ID { return q.Session }
 // Repeatable implements [Op]. A command with a sequence number can be resent, because the reply cache detects retries.
 func (q *Request) Repeatable() bool { return q.Sequence != 0 }
 
-// Relieves implements [Op].
-func (q *Request) Relieves() bool { return false }
+// FreesResources implements [Op].
+func (q *Request) FreesResources() bool { return false }
 
 // Owner implements [Op]. It returns 0 if an operator or a supervisor ends the session.
 func (o *EndSession) Owner() sessions.ID {
@@ -51,17 +51,17 @@ func (o *Resign) Owner() sessions.ID {
 	return o.Session
 }
 
-// Relieves implements [Op].
-func (*EndSession) Relieves() bool { return true }
+// FreesResources implements [Op].
+func (*EndSession) FreesResources() bool { return true }
 
-// Relieves implements [Op].
-func (*Release) Relieves() bool { return true }
+// FreesResources implements [Op].
+func (*Release) FreesResources() bool { return true }
 
-// Relieves implements [Op].
-func (*Cancel) Relieves() bool { return true }
+// FreesResources implements [Op].
+func (*Cancel) FreesResources() bool { return true }
 
-// Relieves implements [Op].
-func (*Resign) Relieves() bool { return true }
+// FreesResources implements [Op].
+func (*Resign) FreesResources() bool { return true }
 
-// Relieves implements [Op].
-func (*Transfer) Relieves() bool { return true }
+// FreesResources implements [Op].
+func (*Transfer) FreesResources() bool { return true }

@@ -102,9 +102,9 @@ func TestReplicasAgreeOnStateAndOutputForRandomLogs(t *testing.T) {
 				if err := r.m.Check(); err != nil {
 					rt.Fatalf("replica %d violates an invariant: %v", i, err)
 				}
-				if r.m.Store().Hash() != replicas[0].m.Store().Hash() || r.m.Chain() != replicas[0].m.Chain() {
+				if r.m.Store().Hash() != replicas[0].m.Store().Hash() || r.m.LogChecksum() != replicas[0].m.LogChecksum() {
 					rt.Fatalf("at entry %d, replica %d has the state hash %x and the hash chain %x, want %x and %x as replica 0",
-						len(log), i, r.m.Store().Hash(), r.m.Chain(), replicas[0].m.Store().Hash(), replicas[0].m.Chain())
+						len(log), i, r.m.Store().Hash(), r.m.LogChecksum(), replicas[0].m.Store().Hash(), replicas[0].m.LogChecksum())
 				}
 			}
 			w.learnHolders(replicas[0].m)
@@ -117,7 +117,7 @@ func TestReplicasAgreeOnStateAndOutputForRandomLogs(t *testing.T) {
 
 // learnHolders gives the generator the current holders.
 func (w *entryGenerator) learnHolders(m *Machine) {
-	for id := sessions.ID(1); id <= m.Sessions().Last(); id++ {
+	for id := sessions.ID(1); id <= m.Sessions().LastID(); id++ {
 		for _, c := range append(m.Claims(id), m.Candidacies(id)...) {
 			w.recordGrants(Output{Results: []Result{{Reply: Reply{Claim: c}}}})
 		}
@@ -193,12 +193,12 @@ func TestRetriedRequestsTakeEffectExactlyOnce(t *testing.T) {
 			if _, ok := op.(*InUse); ok { // The report ends a grace period, whose waiters leave in the next entry of any kind.
 				applyAlone(rt, r.m, op)
 			}
-			before, token := visibleState(r.m), r.m.Token()
+			before, token := visibleState(r.m), r.m.LastToken()
 			p := applyAlone(rt, r.m, again)
 			confirmed := p.WithoutSession // A confirmation outlives its session, and so its sequence numbers.
-			if !confirmed && (visibleState(r.m) != before || r.m.Token() != token) {
+			if !confirmed && (visibleState(r.m) != before || r.m.LastToken() != token) {
 				rt.Fatalf("the retry of %T %+v left token %d and the state\n%s\nwant the unchanged token %d and state\n%s",
-					again, again, r.m.Token(), visibleState(r.m), token, before)
+					again, again, r.m.LastToken(), visibleState(r.m), token, before)
 			}
 			taken.checkReply(rt, r.m, again, p, w.level)
 			if err := r.m.Check(); err != nil {

@@ -104,7 +104,7 @@ func (a *quotaUsage) Used(of string) (used rbac.Amounts) {
 // granted from the queue beyond the lock quota count against the quota for waiting claims. Otherwise the owner could queue again
 // and again, and end up holding any number of locks.
 func (a *quotaUsage) checkQuotas(owner string, r rbac.Resource, amount int) (p Reply, rejected bool) {
-	t := a.authority.rights
+	t := a.authority.permissionTable
 	if owner != "" { // sessions that were opened while authentication was disabled have no owner
 		if limit := t.ForEach(owner, r); limit > 0 {
 			p, rejected = a.checkLimit(owner, r, amount, limit, t.ForEach(owner, rbac.HeldLocks))
@@ -139,7 +139,7 @@ func (a *quotaUsage) checkLimit(of string, r rbac.Resource, amount int, limit, m
 
 // mayBeLimited reports whether a quota can apply to a session. Per-identity limits do not apply to a session without an owner.
 func (a *quotaUsage) mayBeLimited(id sessions.ID) bool {
-	t := a.authority.rights
+	t := a.authority.permissionTable
 	return t.Quotas() > 0 || (t.Limits() && a.grants.sessions.Get(id).Owner() != "")
 }
 

@@ -27,7 +27,7 @@ func newQuotaReplica(t *testing.T, list ...*rbac.Quota) *replica {
 
 func (r *replica) setQuota(t *testing.T, q *rbac.Quota) {
 	t.Helper()
-	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: []rbac.Change{{Item: q}}}); p[0].Code != OK {
+	if p := applyOps(t, r.m, &ChangeRights{IsLocal: true, Changes: []rbac.Change{{Item: q}}}); p[0].Code != OK {
 		t.Fatalf("setting the quota of %q was rejected: %s", q.Of, p[0].Message)
 	}
 }
@@ -226,9 +226,9 @@ func TestOnlyANewCellGetsTheDefaultQuota(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		if got := m.Rights().ForEach("a", rbac.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
+		if got := m.PermissionTable().ForEach("a", rbac.OpenSessions) > 0; got != x.want || m.PermissionTable().Quotas() != 0 {
 			t.Errorf("a cell of feature level %d and age %d µs has a per-identity session quota of %d and Quotas() = %d, want %s and 0",
-				x.level, x.age, m.Rights().ForEach("a", rbac.OpenSessions), m.Rights().Quotas(),
+				x.level, x.age, m.PermissionTable().ForEach("a", rbac.OpenSessions), m.PermissionTable().Quotas(),
 				map[bool]string{true: "a positive quota", false: "0"}[x.want])
 		}
 	}

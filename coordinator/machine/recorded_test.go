@@ -177,7 +177,7 @@ func additionsIn(entry []byte) map[uint64][]string {
 		}
 		var note func(f record.Field, value *record.Reader) bool
 		note = func(f record.Field, value *record.Reader) bool { // This reads what was just written.
-			if f != record.RightsFields {
+			if f != record.PermissionFields {
 				value.Rest()
 				all[c.Request] = append(all[c.Request], fmt.Sprintf("field %d", f))
 			}

@@ -75,7 +75,7 @@ func (m *Machine) Renew(r Renewal) error {
 
 // highestCounter returns the largest of the last token, session id and revision.
 func (m *Machine) highestCounter() uint64 {
-	return max(uint64(m.lastToken), uint64(m.sessions.Last()), m.store.Revision())
+	return max(uint64(m.lastToken), uint64(m.sessions.LastID()), m.store.Revision())
 }
 
 // renewWith is [Machine.Renew] with a function that returns where each counter continues.
@@ -97,15 +97,15 @@ func (m *Machine) renewWith(r Renewal, after func(n uint64) uint64) error {
 	}
 	m.raiseLevel(minRenewedLevel)
 	m.directoryState.renewDirectory(r.InPlace)
-	next, rows := m.rights.Age((r.Millis - m.wallMillis) * int64(sessions.Millisecond))
-	m.replaceRights(next, rows, nil)
+	next, rows := m.permissionTable.Age((r.Millis - m.wallMillis) * int64(sessions.Millisecond))
+	m.replacePermissions(next, rows, nil)
 	m.applyRestoreOptions(r)
 	m.wallTime.advanceToRestore(r.Millis)
 	m.incarnation, m.lowMemoryNode = r.CellIncarnation, ""
 	m.logChecksum = crc64.Update(m.logChecksum, crcTable, m.rowKey(r.CellIncarnation))
 	m.endAllSessions()
 	m.lastToken = locks.Token(after(uint64(m.lastToken)))
-	last := sessions.ID(after(uint64(m.sessions.Last())))
+	last := sessions.ID(after(uint64(m.sessions.LastID())))
 	m.sessions.RestoreLast(last, last)
 	m.tx.Jump(after(m.store.Revision()))
 	m.recreateElections()
@@ -146,14 +146,14 @@ func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 		m.store.Configure(m.settings)
 	}
 	if len(r.Withdrawn) > 0 {
-		next, rows := m.rights.Withdraw(r.Withdrawn)
-		m.replaceRights(next, rows, nil)
+		next, rows := m.permissionTable.Withdraw(r.Withdrawn)
+		m.replacePermissions(next, rows, nil)
 	}
 	if c := r.Administrator; c != nil {
-		p = m.replaceRights(m.rights.ResetAll(rbac.Moment{Now: int64(m.now), Millis: r.Millis}, c))
+		p = m.replacePermissions(m.permissionTable.ResetAll(rbac.Moment{Now: int64(m.now), Millis: r.Millis}, c))
 	}
 	if len(r.Blocked) > 0 {
-		if blocked := m.replaceRights(m.rights.Block(r.Blocked)); p.Code == OK {
+		if blocked := m.replacePermissions(m.permissionTable.Block(r.Blocked)); p.Code == OK {
 			p = blocked
 		}
 	}

@@ -27,7 +27,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			w.learnHolders(r.m)
 		}
 		m := r.m
-		token, last, revision, now := uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision(), m.Now()
+		token, last, revision, now := uint64(m.LastToken()), uint64(m.Sessions().LastID()), m.Store().Revision(), m.Now()
 		type closed struct{ until sessions.Time }
 		held := map[locks.Name]closed{}
 		for _, s := range m.SessionsAfter(0, 100) {
@@ -49,8 +49,9 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 		if n := m.Sessions().Len(); n != 0 {
 			rt.Fatalf("after Renew, %d sessions are open, want 0", n)
 		}
-		if m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 {
-			rt.Fatalf("after Renew, %d lock requests wait and %d locks are held, want 0 and 0", m.Locks().Waiting(), m.Locks().Locked())
+		if m.Locks().WaitingCount() != 0 || m.Locks().LockedCount() != 0 {
+			rt.Fatalf("after Renew, %d lock requests wait and %d locks are held, want 0 and 0",
+				m.Locks().WaitingCount(), m.Locks().LockedCount())
 		}
 		if m.Level() != level {
 			rt.Fatalf("after Renew, the feature level is %d, want %d", m.Level(), level)
@@ -59,11 +60,11 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			rt.Fatalf("after Renew, the cell's incarnation ID (Life) is %d, want 7", m.CellIncarnation())
 		}
 		const least = (year2027/1000-watermarkEpochUnix)*watermarkRatePerSec + watermarkLead
-		if want := max(token+restoreCounterGap, least); uint64(m.Token()) < want {
-			rt.Fatalf("after Renew, the fencing token is %d, want at least %d", m.Token(), want)
+		if want := max(token+restoreCounterGap, least); uint64(m.LastToken()) < want {
+			rt.Fatalf("after Renew, the fencing token is %d, want at least %d", m.LastToken(), want)
 		}
-		if want := max(last+restoreCounterGap, least); uint64(m.Sessions().Last()) < want {
-			rt.Fatalf("after Renew, the last session ID is %d, want at least %d", m.Sessions().Last(), want)
+		if want := max(last+restoreCounterGap, least); uint64(m.Sessions().LastID()) < want {
+			rt.Fatalf("after Renew, the last session ID is %d, want at least %d", m.Sessions().LastID(), want)
 		}
 		if want := max(revision+restoreCounterGap, least); m.Store().Revision() < want {
 			rt.Fatalf("after Renew, the revision is %d, want at least %d", m.Store().Revision(), want)
@@ -72,7 +73,7 @@ func TestRestoreOfRandomStateDropsSessionsAndAdvancesCounters(t *testing.T) {
 			rt.Fatalf("after Renew, reading the events since revision %d returned %v, want ErrCompacted", revision+1, err)
 		}
 		for n, c := range held {
-			if l := m.Locks().Get(n); l == nil || l.Delayed() < c.until {
+			if l := m.Locks().Get(n); l == nil || l.DelayedUntil() < c.until {
 				rt.Fatalf("after Renew, the formerly held lock %q is %+v, want a lock delay until at least %d", n, l, c.until)
 			}
 		}
@@ -114,10 +115,10 @@ func TestLaterRestoreContinuesAtHigherTokensAndSessionIDs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if uint64(m.Token()) != uint64(m.Sessions().Last()) {
-			t.Fatalf("after Renew, the token is %d and the last session ID %d, want them equal", m.Token(), m.Sessions().Last())
+		if uint64(m.LastToken()) != uint64(m.Sessions().LastID()) {
+			t.Fatalf("after Renew, the token is %d and the last session ID %d, want them equal", m.LastToken(), m.Sessions().LastID())
 		}
-		return uint64(m.Token())
+		return uint64(m.LastToken())
 	}
 	const hour = 3_600_000
 	first := newest(year2027, 0)
@@ -168,7 +169,7 @@ func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 	if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
-	if closed := m.Locks().Get("a").Delayed() - m.Now(); closed != locks.MaxDelay {
+	if closed := m.Locks().Get("a").DelayedUntil() - m.Now(); closed != locks.MaxDelay {
 		t.Errorf("the lock delay after the restore is %d µs, want the maximum, %d", closed, locks.MaxDelay)
 	}
 }

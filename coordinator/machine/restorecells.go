@@ -55,7 +55,7 @@ func (m *Machine) restoredRow(number uint64, node Node, s SavedCell) *CellRow {
 	seat := c.newSeat(node.ID, node.Name)
 	c.Wanted = []Seat{seat}
 	c.Origin = Origin{
-		First: []Seat{seat}, Began: m.wallMillis, CellIncarnation: max(crc64.Update(m.logChecksum, crcTable, m.rowKey(number)), 1),
+		First: []Seat{seat}, CreatedMillis: m.wallMillis, CellIncarnation: max(crc64.Update(m.logChecksum, crcTable, m.rowKey(number)), 1),
 		Level: m.level, Settings: s.Settings, Backup: s.Backup,
 	}
 	if Watermark(m.maxWallMillis) != 0 {

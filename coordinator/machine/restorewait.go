@@ -22,7 +22,7 @@ const forceHint = "; the wait follows a restore: if all former holders have stop
 // WaitsAfterRestore reports whether a lock is unavailable because a restore has ended its holders.
 func (m *Machine) WaitsAfterRestore(n locks.Name) bool {
 	l := m.locks.Get(n)
-	if l == nil || l.Delayed() == 0 || l.Holders() > 0 {
+	if l == nil || l.DelayedUntil() == 0 || l.Holders() > 0 {
 		return false
 	}
 	last := l.Record().Last

@@ -44,7 +44,7 @@ func TestForcedBreakEndsLockDelayCausedByRestore(t *testing.T) {
 		p := applyAt(t, m, year2027, &step.op)
 		var waiting []string
 		for _, n := range []locks.Name{"a", "b", "other", "pool"} {
-			if l := m.Locks().Get(n); l != nil && l.Delayed() != 0 {
+			if l := m.Locks().Get(n); l != nil && l.DelayedUntil() != 0 {
 				waiting = append(waiting, string(n))
 			}
 		}

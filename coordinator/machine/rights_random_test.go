@@ -25,7 +25,7 @@ func (w *entryGenerator) drawSender() *Sender {
 
 // changeRights draws a change by an administrator, who exists from the first change on.
 func (w *entryGenerator) changeRights() Op {
-	o := &ChangeRights{By: "root", Near: true}
+	o := &ChangeRights{By: "root", IsLocal: true}
 	set := func(x rbac.Item) {
 		o.Changes = append(o.Changes, rbac.Change{Item: x, Remove: w.drawInt(3, "remove") == 0})
 	}

@@ -30,17 +30,17 @@ func TestTemporaryRoleGrantExpires(t *testing.T) {
 			}
 		}
 	}
-	pass(0, &ChangeRights{By: "root", Near: true, Changes: []rbac.Change{
+	pass(0, &ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{
 		{Item: &rbac.Credential{ID: "r", Identity: "root"}}, {Item: &rbac.Grant{To: "root", Role: "admin"}},
 		{Item: &rbac.Settings{Mode: rbac.On}},
 		{Item: &rbac.Grant{To: "ann", Role: "client", Until: int64(2 * sessions.Second)}},
 	}})
 	pass(sessions.Second)
-	if !m.Rights().Has("ann", "client") {
+	if !m.PermissionTable().Has("ann", "client") {
 		t.Error("a role that was granted for 2 s is gone after 1 s")
 	}
 	pass(sessions.Second)
-	if m.Rights().Has("ann", "client") {
+	if m.PermissionTable().Has("ann", "client") {
 		t.Error("a role that was granted for 2 s remains after 2 s")
 	}
 	found := false
@@ -59,7 +59,7 @@ func TestUnknownCommandFieldFailsApplyFromFeatureLevel4(t *testing.T) {
 	c := Command{Op: &ChangeRights{Changes: []rbac.Change{{Item: &rbac.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
 	later := append([]byte(nil), c...)
 	for i := range later { // find the field number, which follows the kind, the origin, the request and the block length
-		if later[i] == byte(record.RightsFields) {
+		if later[i] == byte(record.PermissionFields) {
 			later[i] = 127
 			break
 		}
@@ -68,9 +68,9 @@ func TestUnknownCommandFieldFailsApplyFromFeatureLevel4(t *testing.T) {
 		m := New(Limits{})
 		m.Begin()
 		err := m.Apply(1, 1, append((&Header{Level: l}).Append(nil), later...))
-		if errors.Is(err, ErrLevel) != (l >= 4) || (m.Malformed() == 1) != (l == 3) {
+		if errors.Is(err, ErrLevel) != (l >= 4) || (m.MalformedCount() == 1) != (l == 3) {
 			t.Errorf("level %d: Apply returned the error %v and counted %d malformed commands, want %s",
-				l, err, m.Malformed(), map[bool]string{true: "ErrLevel and 0", false: "no ErrLevel and 1"}[l >= 4])
+				l, err, m.MalformedCount(), map[bool]string{true: "ErrLevel and 0", false: "no ErrLevel and 1"}[l >= 4])
 		}
 	}
 	if got := MinLevel(&ChangeRights{Changes: []rbac.Change{{Item: &rbac.Grant{Until: 5}}}}); got != 4 {

@@ -104,12 +104,12 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 		cost.NoSharedStrings(s.t, fresh, fresh.Store())
 		s.m = fresh
 		return fmt.Sprintf("entry %d, cluster time %d ms, revision %d, token %d\n",
-			index, s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
+			index, s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.LastToken())
 	case "settings":
 		return fmt.Sprintf("%+v\n", s.m.Store().Settings())
 	case "wall":
 		return fmt.Sprintf("%d ms, moved by %d ms, latest %d ms; history from revision %d on\n",
-			s.m.Wall(), s.m.Moved(), s.m.maxWallMillis, max(1, s.m.Store().Compacted()))
+			s.m.WallMillis(), s.m.CorrectionMillis(), s.m.maxWallMillis, max(1, s.m.Store().Compacted()))
 	case "show":
 		return s.formatState()
 	case "audit":
@@ -472,7 +472,7 @@ func describeWait(c *locks.Claim) string {
 
 func (s *scriptRunner) formatState() string {
 	var l strings.Builder
-	fmt.Fprintf(&l, "cluster time %d ms, revision %d, token %d\n", s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
+	fmt.Fprintf(&l, "cluster time %d ms, revision %d, token %d\n", s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.LastToken())
 	for _, x := range s.m.SessionsAfter(0, 100) {
 		fmt.Fprintf(&l, "session %d: %d of %d ms left", x.ID, x.Remaining(s.m.Now())/sessions.Millisecond, x.TTL/sessions.Millisecond)
 		if d := s.m.DisconnectedFor(x.ID); d > 0 {
@@ -524,7 +524,7 @@ func (s *scriptRunner) formatState() string {
 			fmt.Fprintf(&l, ", last was token %d (%v)", p.Token, p.Ended)
 		}
 		l.WriteByte('\n')
-		for _, c := range v.Standing {
+		for _, c := range v.Candidates {
 			fmt.Fprintf(&l, "election %s: %d. claim %d of session %d %s, priority %d\n",
 				v.Name, c.Position, c.ID.Sequence, c.ID.Session, describeWait(c.Claim), c.Effective)
 		}

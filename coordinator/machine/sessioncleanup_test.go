@@ -106,8 +106,8 @@ func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
 			if granted != x.each/100 {
 				t.Errorf("the cleanup granted %d locks to the waiting session, want %d", granted, x.each/100)
 			}
-			if a.m.Locks().Locked() != granted+entries {
-				t.Errorf("%d locks are held after the cleanup, want %d", a.m.Locks().Locked(), granted+entries)
+			if a.m.Locks().LockedCount() != granted+entries {
+				t.Errorf("%d locks are held after the cleanup, want %d", a.m.Locks().LockedCount(), granted+entries)
 			}
 			if n := a.m.Store().Len(store.Keys); n != 0 {
 				t.Errorf("%d keys remain after the cleanup, want 0", n)
@@ -197,7 +197,7 @@ func TestClosedSessionsShareCleanupBatches(t *testing.T) {
 	}
 	entries := 0
 	a.h.Elapsed = 10 * sessions.Millisecond
-	for ; a.m.Locks().Locked() > 0; entries++ {
+	for ; a.m.Locks().LockedCount() > 0; entries++ {
 		if err := a.m.endingSessions.check(); err != nil {
 			t.Fatal(err)
 		}

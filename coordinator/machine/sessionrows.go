@@ -33,7 +33,7 @@ func (r *sessionRows) newest(table store.Table, key, stored string) string {
 		return stored
 	}
 	s := r.state.sessions.Get(sessions.ID(binary.BigEndian.Uint64([]byte(key))))
-	if s == nil || (stored != "" && !s.Behind()) {
+	if s == nil || (stored != "" && !s.IsDeadlineUnflushed()) {
 		return stored
 	}
 	r.row = s.Append(r.row[:0])

@@ -27,7 +27,7 @@ const (
 	tableTenure         store.Table = 't' // tenureArchive
 	tableTenureByAge    store.Table = 'o'
 	tableAudit          store.Table = 'u' // auditLog
-	tableRights         store.Table = 'a' // authState
+	tablePermissions    store.Table = 'a' // authState
 	tableTokenUse       store.Table = 'l'
 	tableKeyCountCursor store.Table = 'q' // keyQuotaCounter
 	tableCell           store.Table = 'd' // directoryState

@@ -60,9 +60,9 @@ func (o *Txn) checkUnlocks() error {
 // addUnlocks adds the permissions that the unlocks of a transaction need.
 func (n *Access) addUnlocks(list []Unlock) {
 	for _, u := range list {
-		n.Rights = append(n.Rights, ReadPermission(store.Locks, u.Name, u.End))
+		n.Needs = append(n.Needs, ReadPermission(store.Locks, u.Name, u.End))
 		if u.Break {
-			n.Rights = append(n.Rights, rbac.Need{Kind: rbac.Locks, Verb: rbac.Break, Names: rbac.OfKeys(u.Name, u.End)})
+			n.Needs = append(n.Needs, rbac.Need{Kind: rbac.Locks, Verb: rbac.Break, Names: rbac.OfKeys(u.Name, u.End)})
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (m *Machine) exclusiveGrant(name locks.Name, client string) (selectedGrant,
 // isForeign reports whether the owner of a session is another identity than the sender of the current command.
 func (m *Machine) isForeign(owner string) bool {
 	sender := m.auditLog.sender
-	return m.rights.Mode() == rbac.On && owner != "" && (sender == nil || sender.Identity != owner)
+	return m.permissionTable.Mode() == rbac.On && owner != "" && (sender == nil || sender.Identity != owner)
 }
 
 // runWithUnlocks executes a transaction, and ends the grants of its unlocks in the same revision.
@@ -158,10 +158,10 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 				m.locks.SkipDeadlines(at, []*locks.LostGrant{g.lost})
 			case g.ofOtherIdentity:
 				at.Note = note
-				_, _ = m.locks.Break(at, c.First(), c.Token)
+				_, _ = m.locks.Break(at, c.FirstName(), c.Token)
 			default:
 				at.Note = nil
-				_, _ = m.locks.Release(at, c.ID.Session, c.First(), c.Token+locks.Token(c.Tokens()-1))
+				_, _ = m.locks.Release(at, c.ID.Session, c.FirstName(), c.Token+locks.Token(c.Tokens()-1))
 			}
 		}
 	})
@@ -176,7 +176,7 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 			continue
 		}
 		m.notifyClaimEnded(kindAcquire, c, Reply{Code: ClaimBroken, Revision: m.store.Revision(), Token: c.Token, Operator: note})
-		m.auditLog.recordIntervention(ActionBreak, rbac.Locks, c.First(), c.ID.Session, c.Token, unlockReason, "")
+		m.auditLog.recordIntervention(ActionBreak, rbac.Locks, c.FirstName(), c.ID.Session, c.Token, unlockReason, "")
 	}
 	return result, err
 }

@@ -71,7 +71,7 @@ func TestTxnThatReleasesLocksNeedsPermissionsAndFeatureLevel5(t *testing.T) {
 	if err := op.check(); !strings.Contains(fmt.Sprint(err), "with unlocks must put or delete a key") {
 		t.Errorf("check of a read-only transaction with unlocks = %v, want an error that requires a put or delete", err)
 	}
-	n := op.Access().Rights
+	n := op.Access().Needs
 	if len(n) != 2 {
 		t.Fatalf("the unlock needs the permissions %+v, want exactly two: Observe and Break", n)
 	}
@@ -94,7 +94,7 @@ func TestOverlappingUnlocksSelectParkedLockOnce(t *testing.T) {
 		})
 	}
 	selected, _ := m.selectGrants([]Unlock{{Name: "a", End: "c", Client: "consul"}, {Name: "a", Client: "consul"}})
-	if len(selected) != 2 || m.Locks().Parked() != 2 {
-		t.Errorf("the unlocks select %d grants of %d parked locks, want 2 of 2", len(selected), m.Locks().Parked())
+	if len(selected) != 2 || m.Locks().ParkedCount() != 2 {
+		t.Errorf("the unlocks select %d grants of %d parked locks, want 2 of 2", len(selected), m.Locks().ParkedCount())
 	}
 }

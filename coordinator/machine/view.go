@@ -58,7 +58,7 @@ func (m *Machine) Check() error {
 		m.sessions.Check, m.endingSessions.check, m.tenureArchive.check, m.quotaUsage.check, m.auditLog.check,
 		m.authState.checkTokenUses, m.directoryState.check,
 		m.usedNonces.check,
-		func() error { return m.locks.Check(m.Done(), m.Owns) },
+		func() error { return m.locks.Check(m.ExpiredUpTo(), m.Owns) },
 		func() error { return m.elections.Check(m.now, m.Owns) },
 		m.store.Check,
 	} {
@@ -81,7 +81,7 @@ type Watcher struct {
 // Watch sets the machine's only Watcher. Restore removes it.
 func (m *Machine) Watch(w Watcher) {
 	m.watcher = w
-	m.locks.Seen = w.Lock
+	m.locks.OnChange = w.Lock
 	m.elections.Watch(w.Election)
 }
 

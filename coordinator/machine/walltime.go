@@ -11,7 +11,7 @@ import (
 type wallTime struct {
 	wallMillis       int64 // Unix time of the last entry
 	maxWallMillis    int64 // the highest wallMillis so far; restores derive their counters from it
-	correctionMillis int64 // the sum of all corrections: see Moved
+	correctionMillis int64 // the sum of all corrections: see CorrectionMillis
 	corrections      []clockCorrection
 }
 
@@ -63,12 +63,12 @@ func (w *wallTime) correctionSince(revision uint64) int64 {
 	return 0
 }
 
-// Wall returns the wall time of the last entry, in Unix milliseconds.
-func (w *wallTime) Wall() int64 { return w.wallMillis }
+// WallMillis returns the wall time of the last entry, in Unix milliseconds.
+func (w *wallTime) WallMillis() int64 { return w.wallMillis }
 
-// Moved returns the sum of all corrections of the wall time, in milliseconds. A period in which no node ran counts as a
+// CorrectionMillis returns the sum of all corrections of the wall time, in milliseconds. A period in which no node ran counts as a
 // correction.
-func (w *wallTime) Moved() int64 { return w.correctionMillis }
+func (w *wallTime) CorrectionMillis() int64 { return w.correctionMillis }
 
 // appendFields appends the retained corrections to the field block of the metadata row.
 func (w *wallTime) appendFields(block []byte) []byte {

@@ -20,10 +20,10 @@ func TestRestoreAfterClockIsSetBackStillIssuesHigherTokens(t *testing.T) {
 		if err := m.Renew(Renewal{CellIncarnation: 1, Millis: millis}); err != nil {
 			t.Fatal(err)
 		}
-		if m.Wall() != millis {
-			t.Errorf("after a restore the cell's wall time is %d ms, want %d", m.Wall(), millis)
+		if m.WallMillis() != millis {
+			t.Errorf("after a restore the cell's wall time is %d ms, want %d", m.WallMillis(), millis)
 		}
-		return uint64(m.Token())
+		return uint64(m.LastToken())
 	}
 	step(year2027)
 	step(year2027 + 2*year)

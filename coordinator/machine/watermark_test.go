@@ -32,7 +32,7 @@ func (s savedState) loadMachine(t *testing.T) *Machine {
 }
 
 func lowestCounter(m *Machine) uint64 {
-	return min(uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision())
+	return min(uint64(m.LastToken()), uint64(m.Sessions().LastID()), m.Store().Revision())
 }
 
 // restoreHistory is a cluster with the default cell and at most one other cell. Both cells are backed up and restored at
@@ -128,7 +128,7 @@ func (h *restoreHistory) restoreAtRandom() (string, *Machine) {
 	if old != nil {
 		h.removeCell(old)
 	}
-	if (old != nil || h.m.Token() >= restoreCounterGap) && h.rng.IntN(2) == 0 {
+	if (old != nil || h.m.LastToken() >= restoreCounterGap) && h.rng.IntN(2) == 0 {
 		m, err := InitialState(Limits{}, h.mustChange(&ChangeCell{Change: CreateCell, Name: "c"}))
 		h.checkNoError(err)
 		h.t.Cleanup(m.Close)

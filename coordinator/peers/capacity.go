@@ -20,7 +20,7 @@ func (p *Peers) Rejects(op machine.Op) *api.Error {
 			return e
 		}
 	}
-	if p.disks.fullNodes == "" || op.Relieves() {
+	if p.disks.fullNodes == "" || op.FreesResources() {
 		return nil
 	}
 	e := apierror.Overloaded("no disk space is left on %s; the request was not applied: free disk space on that node", p.disks.fullNodes)
@@ -123,7 +123,7 @@ func (m *memoryMonitor) tick(now time.Duration) {
 		return
 	}
 	short := m.lowMemoryNode(m.finishCompaction())
-	if short == m.machine().Short() || (short == m.proposedNode && m.proposedAt != 0 && now-m.proposedAt < time.Second) {
+	if short == m.machine().LowMemoryNode() || (short == m.proposedNode && m.proposedAt != 0 && now-m.proposedAt < time.Second) {
 		return
 	}
 	m.proposedAt, m.proposedNode = now, short
@@ -177,7 +177,7 @@ func (m *memoryMonitor) lowMemoryNode(reclaimable uint64) (name string) {
 		u := m.memoryOf(member.ID)
 		recovers := reclaimable > 0 && u.Pressure() < memorybudget.Exhausted && !u.Without(reclaimable).IsShort(true, 0)
 		short := u.stopGrowth && !recovers
-		if short && (name == "" || member.Name == m.machine().Short()) {
+		if short && (name == "" || member.Name == m.machine().LowMemoryNode()) {
 			name = member.Name
 		}
 	}
@@ -196,7 +196,7 @@ func (m *memoryMonitor) memoryOf(id raftnode.NodeID) memoryUse {
 }
 
 func (m *memoryMonitor) logChange() {
-	switch short := m.machine().Short(); {
+	switch short := m.machine().LowMemoryNode(); {
 	case short == m.lastLoggedNode:
 		return
 	case short != "":
@@ -204,7 +204,7 @@ func (m *memoryMonitor) logChange() {
 	default:
 		m.log.Info("accepting writes that add data again")
 	}
-	m.lastLoggedNode = m.machine().Short()
+	m.lastLoggedNode = m.machine().LowMemoryNode()
 }
 
 // Memory returns this node's last measured memory use in bytes, and its limit, or 0 if there is no limit.

@@ -14,7 +14,7 @@ import (
 // started. The nodes of the test never report their levels.
 func TestMissingFeatureLevelIsRetryableOnlyJustAfterNodeStart(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Oldest)
-	c.nodes[0].cell.Unlead(2) // As the leader, n1 would raise the level at once.
+	c.nodes[0].cell.StepDown(2) // As the leader, n1 would raise the level at once.
 	check := func(wantRetry bool, cause string) {
 		t.Helper()
 		e := c.nodes[0].NotEnabled()

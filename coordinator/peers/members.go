@@ -142,10 +142,10 @@ func (p *Peers) Leave() {
 	}
 }
 
-// AsksToJoin handles a join request from a node without data: the leader adds the node, or lets it replace the member with the
+// HandleJoinRequest handles a join request from a node without data: the leader adds the node, or lets it replace the member with the
 // same name. The joining node repeats its request, and sends it to every node that it knows. A follower forwards the request, because
 // the leader may have joined or moved since the node was configured.
-func (p *Peers) AsksToJoin(name, address string) {
+func (p *Peers) HandleJoinRequest(name, address string) {
 	q := &api.ChangeMemberRequest{Change: api.MemberChange_ADD_MEMBER, Node: name, Peer: address}
 	if voter, _ := Named(p.group.Status().Members, name); voter.ID != 0 {
 		q.Change = api.MemberChange_REPLACE_MEMBER

@@ -72,7 +72,7 @@ func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) 
 	c.apply((&machine.Header{Level: level}).Append(nil))
 	c.nodes[0].cell.Lead(1)
 	for _, n := range c.nodes[1:] {
-		n.cell.Unlead(1)
+		n.cell.StepDown(1)
 	}
 	return c
 }

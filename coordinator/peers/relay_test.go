@@ -61,7 +61,7 @@ func TestLearnerStatusShowsExactlyTheReachableNodesDuringFaults(t *testing.T) {
 		"a learner cannot reach the leader": {func(c *trio) { c.nodes[4].cut = 1 }, nil},
 		"n4 has lost the leader": {func(c *trio) {
 			c.nodes[0].cut = 4
-			c.nodes[3].cell.Unlead(0)
+			c.nodes[3].cell.StepDown(0)
 		}, []string{"n1"}},
 		"a learner's clock is set back by 1 h":   {func(c *trio) { c.nodes[4].ahead = -time.Hour }, nil},
 		"a learner's clock is set back by 0.9 s": {func(c *trio) { c.nodes[4].ahead = -900 * time.Millisecond }, nil},

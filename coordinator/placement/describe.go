@@ -69,7 +69,7 @@ func describeCell(
 		StateBytes:    newest.GetStateBytes(),
 		QuotaBytes:    cmp.Or(newest.GetQuotaBytes(), uint64(c.Settings.QuotaBytes)),
 		Rights:        newest.GetRights(),
-		CreatedUnixMs: c.Began,
+		CreatedUnixMs: c.CreatedMillis,
 		AdminPending:  newest.GetAdminResets() < c.Adoptions,
 		Replicas:      replicas,
 		Settled:       leader != nil && len(c.Leaving) == 0 && len(leader.GetVoters()) == len(c.Wanted),

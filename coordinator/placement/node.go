@@ -115,8 +115,8 @@ func memberOf(s machine.Seat) raftnode.Member {
 	return raftnode.Member{ID: raftnode.ReplicaID(raftnode.NodeID(s.Node), s.Incarnation), Name: s.Name}
 }
 
-// Founders returns the initial members of a cell.
-func Founders(c *machine.CellRow) (list []raftnode.Member) {
+// InitialMembers returns the initial members of a cell.
+func InitialMembers(c *machine.CellRow) (list []raftnode.Member) {
 	for _, s := range c.First {
 		list = append(list, memberOf(s))
 	}

@@ -11,7 +11,7 @@
 //     all identities under a path, and may narrow the role to a range of names.
 //  4. A request lists the permissions that it requires as [Need]s. It is allowed
 //     or denied as a whole ([Permissions.Missing]). Only listings of access control
-//     records are filtered instead, to what the identity may see ([Permissions.Sees]).
+//     records are filtered instead, to what the identity may see ([Permissions.MayRead]).
 //
 // # The table
 //

@@ -23,9 +23,9 @@ type Issuer struct {
 	// Kubernetes service account.
 	Claim string
 	// Keys is the JSON Web Key Set that verifies the tokens. If empty, nodes fetch the keys from KeysURL.
-	Keys        string
-	KeysURL     string // an https URL; if empty, it is discovered from the issuer
-	Authorities string // PEM CA certificates for fetching the keys; if empty, the system's CAs are used
+	Keys    string
+	KeysURL string // an https URL; if empty, it is discovered from the issuer
+	CACerts string // PEM CA certificates for fetching the keys; if empty, the system's CAs are used
 
 	// Apart allows another issuer to have the same URL, as identically configured Kubernetes clusters do. A token then belongs
 	// to the issuer whose keys verify it.
@@ -38,7 +38,7 @@ type Issuer struct {
 func (i *Issuer) Key() string { return KeyIssuer + i.Name }
 
 func (i *Issuer) serialize(c record.Codec) record.Codec {
-	record.String(&c, &i.Name, &i.URL, &i.Audience, &i.Claim, &i.Keys, &i.KeysURL, &i.Authorities)
+	record.String(&c, &i.Name, &i.URL, &i.Audience, &i.Claim, &i.Keys, &i.KeysURL, &i.CACerts)
 	return c
 }
 
@@ -57,9 +57,9 @@ func (i *Issuer) check() error {
 		return fmt.Errorf("issuer %q: a URL and an audience of 1 to %d bytes, and a claim of at most %d, are needed",
 			i.Name, maxURLBytes, MaxIdentity)
 	}
-	if len(i.Keys) > maxKeySetBytes || len(i.Authorities) > maxKeySetBytes || len(i.KeysURL) > maxURLBytes {
+	if len(i.Keys) > maxKeySetBytes || len(i.CACerts) > maxKeySetBytes || len(i.KeysURL) > maxURLBytes {
 		return fmt.Errorf("issuer %q: keys and authorities of %d and %d bytes: at most %d are allowed",
-			i.Name, len(i.Keys), len(i.Authorities), maxKeySetBytes)
+			i.Name, len(i.Keys), len(i.CACerts), maxKeySetBytes)
 	}
 	if i.Keys != "" {
 		return nil

@@ -7,16 +7,16 @@ import (
 )
 
 const (
-	// LoginLasts is how long a login token stays valid after its creation or renewal, in microseconds.
-	LoginLasts int64 = 3600 * 1_000_000
+	// LoginLifetime is how long a login token stays valid after its creation or renewal, in microseconds.
+	LoginLifetime int64 = 3600 * 1_000_000
 	// renewAfter is the age at which a login token is renewed by its next use.
-	renewAfter = LoginLasts / 4
+	renewAfter = LoginLifetime / 4
 	// MaxLogins is the maximum number of login tokens that one identity can have at a time.
 	MaxLogins = 64
 )
 
 // Due reports whether the credential is a login token that is old enough to be renewed by its next use.
-func (c *Credential) Due(now int64) bool { return c.Login && now >= c.Expires-LoginLasts+renewAfter }
+func (c *Credential) Due(now int64) bool { return c.Login && now >= c.Expires-LoginLifetime+renewAfter }
 
 // Login is a request to create a login token for a client that has presented a password, or to renew such a token.
 type Login struct {
@@ -52,7 +52,7 @@ func (t *Table) Login(at Moment, l Login) (*Table, []Row, error) {
 		had = &Credential{ID: l.ID, Identity: l.Identity, Hash: l.Hash, Created: at.Millis, Login: true}
 	}
 	next := *had
-	next.Expires = at.Now + LoginLasts
+	next.Expires = at.Now + LoginLifetime
 	e := &editor{next: t.clone(), at: at}
 	if t.Credential(l.ID) == nil {
 		e.evictLogins(l.Identity)

@@ -40,15 +40,15 @@ func TestLoginEndsWhenIdleOrPasswordChanges(t *testing.T) {
 	if err := b.logIn("l1", "ann"); err != nil {
 		t.Errorf("repeating the login failed: %v", err)
 	}
-	if x := b.table.Credential("l1"); x.Due(b.now) || !x.Due(b.now+LoginLasts/2) {
+	if x := b.table.Credential("l1"); x.Due(b.now) || !x.Due(b.now+LoginLifetime/2) {
 		t.Errorf("Due(now) = %t and Due(half the lifetime later) = %t, want false and true",
-			x.Due(b.now), x.Due(b.now+LoginLasts/2))
+			x.Due(b.now), x.Due(b.now+LoginLifetime/2))
 	}
-	b.now += LoginLasts - 1
+	b.now += LoginLifetime - 1
 	if err := b.logIn("l1", ""); err != nil {
 		t.Errorf("renewing the login just before its expiry failed: %v", err)
 	}
-	b.now += LoginLasts - 1
+	b.now += LoginLifetime - 1
 	if !b.isValidCredential("l1") {
 		t.Error("the login is invalid within the lifetime of its renewal, want it valid")
 	}

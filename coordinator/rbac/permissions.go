@@ -107,10 +107,10 @@ func (h *Permissions) Some(n Need) bool {
 	return false
 }
 
-// Sees reports whether the identity may read an access control record, which requires permission to observe the identities that
+// MayRead reports whether the identity may read an access control record, which requires permission to observe the identities that
 // the record concerns. A role is visible if each of its rules is for all names or for observable paths. An issuer is visible if
 // some of its identities are observable.
-func (h *Permissions) Sees(x Item) bool {
+func (h *Permissions) MayRead(x Item) bool {
 	observes := func(names Range) bool { return h.May(Need{Identities, Observe, names}) }
 	if observes(Everything) {
 		return true

@@ -112,8 +112,8 @@ func TestRangeIsAllowedIfRulesCoverEveryName(t *testing.T) {
 func TestAdminOfIdentityPrefixSeesOnlyIssuersOfThatPrefix(t *testing.T) {
 	h := newHeld([]Rule{{Identities, Admin, Under("k8s/team-a")}})
 	for name, want := range map[string]bool{"k8s": true, "ci": false, "k8s2": false} {
-		if h.Sees(&Issuer{Name: name}) != want {
-			t.Errorf("for the administrator of k8s/team-a, Sees(issuer %s) = %t, want %t", name, !want, want)
+		if h.MayRead(&Issuer{Name: name}) != want {
+			t.Errorf("for the administrator of k8s/team-a, MayRead(issuer %s) = %t, want %t", name, !want, want)
 		}
 	}
 }

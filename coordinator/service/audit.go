@@ -83,12 +83,12 @@ func (a *auditHandler) continueRead(w *auditQuery) {
 
 // awaitEvents resumes a query when there are new audit events or its wait has timed out. The request is then authorized again.
 func (a *auditHandler) awaitEvents(w *auditQuery) {
-	seen := a.machine().Audited()
+	seen := a.machine().LastAuditNumber()
 	a.polled.add(w.call, func(last bool) bool {
 		switch {
 		case last:
 			w.call.Reject(apierror.Stopping())
-		case a.machine().Audited() == seen && a.now() < w.deadline:
+		case a.machine().LastAuditNumber() == seen && a.now() < w.deadline:
 			return false
 		case a.authorizer.authorizeOrReject(w.call):
 			a.continueRead(w)

@@ -46,7 +46,7 @@ func TestAttachDuringSessionOwnerChangeSucceedsOnlyForNewOwner(t *testing.T) {
 		n.enableAuth()
 		id := uint64(n.cell.Machine().Sessions().FindByNonce(nonce).ID)
 		attach := func(caller *fakeCaller, number uint64, nonce []byte) *client {
-			stream := &Stream{Number: number, Out: noopOutlet{}, Caller: caller}
+			stream := &Stream{Number: number, Out: noopQueue{}, Caller: caller}
 			c, item := n.prepareRequest(caller, stream, "attach_session", &api.AttachSessionRequest{Session: id, Nonce: nonce})
 			n.Submit(item)
 			return c

@@ -71,7 +71,7 @@ func (n *contentionNotifier) queueBehind(id locks.ClaimID) (waiters int, first *
 	m := n.machine()
 	if c := m.Elections().Find(id); c != nil && c.Granted() {
 		e := m.Elections().Get(c.Election)
-		return e.Waiting(), e.First(), true
+		return e.WaitingCount(), e.First(), true
 	}
 	c := m.Locks().Find(id)
 	if c == nil || !c.Granted() {
@@ -79,8 +79,8 @@ func (n *contentionNotifier) queueBehind(id locks.ClaimID) (waiters int, first *
 	}
 	n.nameBuf = c.Names(n.nameBuf[:0])
 	for _, name := range n.nameBuf {
-		if l := m.Locks().Get(name); l.Waiting() > waiters {
-			waiters, first = l.Waiting(), l.First()
+		if l := m.Locks().Get(name); l.WaitingCount() > waiters {
+			waiters, first = l.WaitingCount(), l.First()
 		}
 	}
 	return waiters, first, true

@@ -93,7 +93,7 @@ func encodeTransfer(s *Service, c *Call, p machine.Reply) *api.Response {
 // explainDisconnectedSuccessor completes the error of a transfer if the chosen candidate is set aside.
 func explainDisconnectedSuccessor(e *api.Error, m *machine.Machine, t *machine.Transfer) {
 	for c := range m.Elections().WaitingClaims(t.To) {
-		if c.IsAside() && c.First() == t.Name {
+		if c.IsAside() && c.FirstName() == t.Name {
 			e.Message = fmt.Sprintf("election %q: the candidate of session %d is disconnected: choose a connected candidate", t.Name, t.To)
 			return
 		}
@@ -116,7 +116,7 @@ func (in *queryHandler) showElection(c *Call, q *api.ShowElectionRequest) {
 		see := in.authorizer.identityFilterFor(c)
 		info := in.currentElectionInfo(&v, see)
 		size := info.SizeVT()
-		for _, s := range v.Standing {
+		for _, s := range v.Candidates {
 			candidate := in.encodeCandidate(s, see)
 			size += candidate.SizeVT() + 8
 			if size > maxPageBytes {
@@ -182,7 +182,7 @@ func (in *queryHandler) encodeCandidate(s machine.WaitingCandidate, see identity
 		a.DeadlineMs = in.millisUntil(s.Deadline)
 	}
 	if session, now := in.machine().Sessions().Get(s.ID.Session), in.machine().Now(); session != nil && session.IsOverdue(now) {
-		a.OverdueMs = millis(now - session.Heard())
+		a.OverdueMs = millis(now - session.RenewedAt())
 	}
 	return a
 }

@@ -246,7 +246,7 @@ func quotaExhaustedMessage(m *machine.Machine, used, quota uint64) string {
 	return fmt.Sprintf("the storage quota is exhausted: the data uses %s of %s, and writes that add data are rejected until it is "+
 		"below %s. Keys take %s, history %s, locks %s, elections %s, sessions and waiters %s. Delete keys, end sessions"+
 		" or run conch kv compact, or raise the quota with conch settings",
-		formatMiB(int64(used)), formatMiB(int64(quota)), formatMiB(m.Store().Room()),
+		formatMiB(int64(used)), formatMiB(int64(quota)), formatMiB(m.Store().ResumeBytes()),
 		formatMiB(x.Keys), formatMiB(x.History), formatMiB(x.Locks), formatMiB(x.Elections), formatMiB(x.Sessions))
 }
 

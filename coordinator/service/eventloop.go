@@ -32,7 +32,7 @@ type eventLoop struct {
 func newEventLoop(cfg Config) *eventLoop {
 	l := &eventLoop{cfg: cfg, cell: cfg.Cell}
 	l.backlog = fairQueue{eventLoop: l, byTenant: map[string]*tenantQueue{}}
-	l.reads = linearizableReads{eventLoop: l, recheckBudget: cfg.Questions}
+	l.reads = linearizableReads{eventLoop: l, recheckBudget: cfg.MaxRecheckBurst}
 	l.authorizer = authorizer{eventLoop: l, renewingTokens: map[string]struct{}{}}
 	l.staleness = stalenessDetector{log: cfg.Log, onChange: cfg.StaleChanged}
 	return l
@@ -41,14 +41,14 @@ func newEventLoop(cfg Config) *eventLoop {
 func (l *eventLoop) now() time.Duration        { return l.cfg.Now() }
 func (l *eventLoop) machine() *machine.Machine { return l.cell.Machine() }
 
-// standingOf returns what a caller's credential proves under the current permissions, even while authentication is disabled.
-func (l *eventLoop) standingOf(c Caller) *Standing {
-	return c.Under(l.machine().Rights(), int64(l.machine().Now()))
+// authInfoOf returns what a caller's credential proves under the current permissions, even while authentication is disabled.
+func (l *eventLoop) authInfoOf(c Caller) *AuthInfo {
+	return c.Authenticate(l.machine().PermissionTable(), int64(l.machine().Now()))
 }
 
 // principalOf returns the principal of a caller under the current permissions.
 func (l *eventLoop) principalOf(c Caller) Principal {
-	return PrincipalOf(c, l.machine().Rights(), int64(l.machine().Now()))
+	return PrincipalOf(c, l.machine().PermissionTable(), int64(l.machine().Now()))
 }
 
 // resubmit continues a call with run in a later turn, where the call is authorized again.
@@ -64,14 +64,14 @@ func (l *eventLoop) enqueue(it Item) {
 
 // scheduleNextStep queues the next step of a large response, unless the client has disconnected.
 func (l *eventLoop) scheduleNextStep(c *Call, step func()) {
-	if !c.Over() && !c.endIfStreamClosed() {
+	if !c.IsFinished() && !c.endIfStreamClosed() {
 		l.enqueue(Item{Call: c, Run: step, Long: true})
 	}
 }
 
 // withResponseMemory runs f once memory is available for a response of the given maximum size.
 func (l *eventLoop) withResponseMemory(c *Call, bytes int, f func()) {
-	if c.Room(bytes, f) {
+	if c.ReserveResponse(bytes, f) {
 		f()
 	}
 }
@@ -156,7 +156,7 @@ func (l *eventLoop) flush() {
 	few := len(l.dirtyStreams) <= maxInlineWrites
 	for i, st := range l.dirtyStreams {
 		st.dirty = false
-		st.Out.Holds(len(st.attached) > 0 || (st.watches != nil && st.watches.Any()))
+		st.Out.SetHasState(len(st.attached) > 0 || (st.watches != nil && st.watches.Any()))
 		st.Out.Write(few)
 		l.dirtyStreams[i] = nil
 	}

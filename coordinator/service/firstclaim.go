@@ -49,7 +49,7 @@ func skipForbiddenFirstClaim(c *Call, t *rbac.Table, now int64) {
 		return
 	}
 	p := PrincipalOf(c.Caller, t, now)
-	if d := p.Authorize(c.Needs().Rights...); d == CountOnly || (d == Deny && (p.Rejection != nil || p.Held.MayAcquireOrWrite())) {
+	if d := p.Authorize(c.Needs().Needs...); d == CountOnly || (d == Deny && (p.Rejection != nil || p.Permissions.MayAcquireOrWrite())) {
 		c.request.(*machine.OpenSession).FirstClaim = nil
 	}
 }

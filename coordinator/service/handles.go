@@ -95,7 +95,7 @@ func (g *authorizer) resolveHandleAccess(c *Call) (held bool) {
 	access := h.Access()
 	m.Locks().Claims(s.ID, func(claim *locks.Claim) {
 		for _, name := range claim.Names(nil) {
-			access.Rights = append(access.Rights, rbac.Need{
+			access.Needs = append(access.Needs, rbac.Need{
 				Kind: rbac.Locks, Verb: rbac.Acquire, Names: rbac.Exactly(string(name)),
 			})
 		}
@@ -110,14 +110,14 @@ func (g *authorizer) resolveHandleAccess(c *Call) (held bool) {
 // runIfHandleAllowed calls run if the sender may use the call's handle. Before it rejects the call, or lets it pass without
 // knowing the handle's locks, it makes sure that this node has not merely fallen behind.
 func (g *authorizer) runIfHandleAllowed(c *Call, run func()) {
-	check := func() *denial { return g.authorize(c, g.machine().Rights(), int64(g.machine().Now())) }
+	check := func() *denial { return g.authorize(c, g.machine().PermissionTable(), int64(g.machine().Now())) }
 	if g.resolveHandleAccess(c) && check() == nil {
 		run()
 		return
 	}
 	g.reads.runAfterCatchUp(c, func() {
 		g.resolveHandleAccess(c)
-		if e := g.recordDenial(g.machine().Rights(), c.Caller, check()); e != nil {
+		if e := g.recordDenial(g.machine().PermissionTable(), c.Caller, check()); e != nil {
 			g.reject(c, e)
 			return
 		}

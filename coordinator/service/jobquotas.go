@@ -29,7 +29,7 @@ func withJobQuotas(h requestHandler) requestHandler {
 		}
 		return func() {
 			s.reads.runAfterCatchUp(c, func() { // The previous quotas may just have been set through another node.
-				op.Changes = addJobQuotas(s.machine(), s.authorizer.standingOf(c.Caller).Identity, op.Changes)
+				op.Changes = addJobQuotas(s.machine(), s.authorizer.authInfoOf(c.Caller).Identity, op.Changes)
 				submit()
 			})
 		}, nil
@@ -51,8 +51,8 @@ func jobQuotaPath(c rbac.Change) string {
 // It leaves out a change that the cell would reject: the administrator of a team may change the quotas below the team's path, but
 // none under once/.
 func addJobQuotas(m *machine.Machine, by string, changes []rbac.Change) []rbac.Change {
-	at := rbac.Moment{Now: int64(m.Now()), Millis: m.Wall()}
-	before := m.Rights()
+	at := rbac.Moment{Now: int64(m.Now()), Millis: m.WallMillis()}
+	before := m.PermissionTable()
 	after, _, err := before.Change(by, at, changes)
 	if err != nil {
 		return changes

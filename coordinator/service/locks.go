@@ -289,7 +289,7 @@ func (in *queryHandler) encodeWaiter(w *locks.Claim, it locks.Item, position int
 func (in *queryHandler) currentLockInfo(l *locks.Lock, mod uint64, see identityFilter) *api.LockInfo {
 	m := in.machine()
 	info := in.lockInfo(l.Name, l.Record(), mod, see)
-	info.WaiterCount, info.DisconnectedCount = uint32(l.Waiting()+l.Aside()), uint32(l.Aside())
+	info.WaiterCount, info.DisconnectedCount = uint32(l.WaitingCount()+l.Aside()), uint32(l.Aside())
 	addHandleExpiries(info, m)
 	addStopping(info, m, l, see)
 	for _, h := range info.Holders {

@@ -21,14 +21,14 @@ const maxCachedLogins = 1024
 type Secrets interface {
 	// Random fills b with random bytes.
 	Random(b []byte)
-	// Showing returns a caller on the same connection as was, with a different credential. It may block, and is called while a
+	// WithCredential returns a caller on the same connection as was, with a different credential. It may block, and is called while a
 	// request is prepared.
-	Showing(was Caller, credential string) Caller
+	WithCredential(was Caller, credential string) Caller
 	// Compare checks the password text against the stored hash known, and submits then with the result. It may reject the call
 	// instead. known is nil if the identity has no password.
 	Compare(c *Call, known *rbac.Password, text string, then func(right bool))
-	// Answer responds to a login, after a delay that grows with the failed logins from the client's address.
-	Answer(c *Call, r *api.Response, wrong bool)
+	// RespondToLogin responds to a login, after a delay that grows with the failed logins from the client's address.
+	RespondToLogin(c *Call, r *api.Response, wrong bool)
 }
 
 // loginHandler exchanges passwords for access tokens.
@@ -68,10 +68,10 @@ func (ls *loginHandler) login(c *Call, q *api.LoginRequest) {
 		return
 	}
 	ls.reads.runAfterCatchUp(c, func() { // the password may be newer than what this node has applied
-		known := ls.machine().Rights().Password(q.GetIdentity())
+		known := ls.machine().PermissionTable().Password(q.GetIdentity())
 		key := ls.loginKey(known, q)
 		if r, ok := ls.cache.Get(key); ok && known != nil {
-			if x := ls.machine().Rights().Credential(r.id); x != nil && !x.Due(int64(ls.machine().Now())) {
+			if x := ls.machine().PermissionTable().Credential(r.id); x != nil && !x.Due(int64(ls.machine().Now())) {
 				ls.respondWithToken(c, r.token)
 				return
 			}
@@ -90,7 +90,7 @@ func (ls *loginHandler) joinPendingLogin(c *Call, key string, known *rbac.Passwo
 	p := &pendingLogin{calls: []*Call{c}, storedHash: known, password: password}
 	ls.pending.Set(key, p)
 	ls.cfg.Secrets.Compare(c, known, password, func(right bool) { ls.onPasswordCompared(key, right) })
-	if c.Over() && !p.committing {
+	if c.IsFinished() && !p.committing {
 		ls.pending.Delete(key)
 	}
 }
@@ -100,7 +100,7 @@ func (ls *loginHandler) joinPendingLogin(c *Call, key string, known *rbac.Passwo
 func (ls *loginHandler) restartOrphanedLogins() {
 	var orphaned []string
 	for key, p := range ordered.All(ls.pending) {
-		if !p.committing && p.calls[0].Over() {
+		if !p.committing && p.calls[0].IsFinished() {
 			orphaned = append(orphaned, key)
 		}
 	}
@@ -124,7 +124,7 @@ func (ls *loginHandler) finish(key string, respond func(*Call)) {
 	p, _ := ls.pending.Get(key)
 	ls.pending.Delete(key)
 	for _, c := range p.calls {
-		if !c.Over() {
+		if !c.IsFinished() {
 			respond(c)
 		}
 	}
@@ -179,10 +179,11 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 
 // rejectWrongPassword rejects a login with one fixed message, which does not reveal the cause.
 func (ls *loginHandler) rejectWrongPassword(c *Call) {
-	ls.cfg.Secrets.Answer(c, &api.Response{Error: apierror.Unauthenticated("the name or the password is wrong")}, true)
+	ls.cfg.Secrets.RespondToLogin(c, &api.Response{Error: apierror.Unauthenticated("the name or the password is wrong")}, true)
 }
 
 func (ls *loginHandler) respondWithToken(c *Call, token string) {
-	lasts := uint64(time.Duration(rbac.LoginLasts) * time.Microsecond / time.Millisecond)
-	ls.cfg.Secrets.Answer(c, &api.Response{Result: &api.Response_Login{Login: &api.LoginResponse{Token: token, ExpiresInMs: lasts}}}, false)
+	lasts := uint64(time.Duration(rbac.LoginLifetime) * time.Microsecond / time.Millisecond)
+	response := &api.Response{Result: &api.Response_Login{Login: &api.LoginResponse{Token: token, ExpiresInMs: lasts}}}
+	ls.cfg.Secrets.RespondToLogin(c, response, false)
 }

@@ -32,7 +32,7 @@ func (w *polledCalls) pollAll(last bool) {
 	list := w.list
 	w.list, w.spare = w.spare[:0], nil // a poll function may add calls to w.list
 	for _, x := range list {
-		last := last || x.call.Over() || x.call.endIfStreamClosed()
+		last := last || x.call.IsFinished() || x.call.endIfStreamClosed()
 		if !x.poll(last) && !last {
 			w.list = append(w.list, x)
 		}

@@ -17,8 +17,8 @@ type rbacHandler struct{ *eventLoop }
 // configured beforehand.
 func (a *rbacHandler) whoAmI(c *Call, _ *api.WhoAmIRequest) {
 	a.reads.runAfterCatchUp(c, func() {
-		t, now := a.machine().Rights(), int64(a.machine().Now())
-		who := c.Caller.Under(t, now)
+		t, now := a.machine().PermissionTable(), int64(a.machine().Now())
+		who := c.Caller.Authenticate(t, now)
 		if who.Rejection != nil {
 			a.reject(c, who.Rejection)
 			return
@@ -37,7 +37,7 @@ func (a *rbacHandler) whoAmI(c *Call, _ *api.WhoAmIRequest) {
 func loginProviders(t *rbac.Table) (list []*api.LoginProvider) {
 	for _, i := range t.Issuers() {
 		if i.Login {
-			list = append(list, &api.LoginProvider{Name: i.Name, Url: i.URL, Client: i.Audience, Authorities: i.Authorities})
+			list = append(list, &api.LoginProvider{Name: i.Name, Url: i.URL, Client: i.Audience, Authorities: i.CACerts})
 		}
 	}
 	return list
@@ -122,7 +122,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 	}
 	name, unfinished := w.request.GetName(), false
 	w.beginStep()
-	a.machine().Rights().Each(w.keyPrefix, w.lastScannedKey, func(key string, x rbac.Item) bool {
+	a.machine().PermissionTable().Each(w.keyPrefix, w.lastScannedKey, func(key string, x rbac.Item) bool {
 		if !w.countVisited(1) {
 			unfinished = true
 			return false
@@ -158,7 +158,7 @@ func (a *rbacHandler) continueListing(w *rightsListing) {
 // visibleItemFilter returns a predicate for the records that a caller may see: all records of the identities that it may observe
 // and, in a request by name, also its own roles and records.
 func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees func(rbac.Item) bool, e *api.Error) {
-	t := a.machine().Rights()
+	t := a.machine().PermissionTable()
 	who := a.principalOf(c.Caller)
 	own := q.GetName() != "" && who.Identity == q.GetName()
 	if q.GetItems() == api.RightsItems_RIGHTS_ROLES {
@@ -167,14 +167,14 @@ func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees
 	if own {
 		return func(rbac.Item) bool { return true }, nil
 	}
-	if q.GetName() != "" && !who.Held.Some(needsObserveAnyIdentity(q).Rights[0]) { // a request without a name was already authorized
-		if e := a.authorizer.recordDenial(t, c.Caller, who.checkPermissions(needsObserveAnyIdentity(q).Rights...)); e != nil {
+	if q.GetName() != "" && !who.Permissions.Some(needsObserveAnyIdentity(q).Needs[0]) { // a request without a name was already authorized
+		if e := a.authorizer.recordDenial(t, c.Caller, who.checkPermissions(needsObserveAnyIdentity(q).Needs...)); e != nil {
 			return nil, e
 		}
 	}
 	return func(x rbac.Item) bool {
 		quota, ok := x.(*rbac.Quota)
-		return who.Sees(x) || (ok && isOwnQuota(quota, who.Identity))
+		return who.MayRead(x) || (ok && isOwnQuota(quota, who.Identity))
 	}, nil
 }
 
@@ -200,14 +200,14 @@ func (a *rbacHandler) reportDenials(c *Call, _ *api.ReportRefusalsRequest) {
 
 // nearlyExhaustedQuotas lists the exhausted and nearly exhausted quotas that apply to the caller, or that the caller may see.
 func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) {
-	t := a.machine().Rights()
+	t := a.machine().PermissionTable()
 	if !t.Limits() {
 		return nil
 	}
-	who, viewer := a.standingOf(c), a.principalOf(c)
+	who, viewer := a.authInfoOf(c), a.principalOf(c)
 	t.Each(rbac.KeyQuota, "", func(_ string, x rbac.Item) bool {
 		q := x.(*rbac.Quota)
-		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || isOwnQuota(q, who.Identity)) {
+		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.MayRead(q) || isOwnQuota(q, who.Identity)) {
 			list = append(list, encodeQuota(q, used))
 		}
 		return len(list) < bounds.MaxListedQuotas

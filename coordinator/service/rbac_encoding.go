@@ -224,7 +224,7 @@ func encodeIssuer(x rbac.Item) *api.RightsItem {
 		return &api.RightsItem{}
 	}
 	return &api.RightsItem{Item: &api.RightsItem_Issuer{Issuer: &api.RightsIssuer{
-		Name: i.Name, Url: i.URL, Audience: i.Audience, Claim: i.Claim, Keys: i.Keys, KeysUrl: i.KeysURL, Authorities: i.Authorities,
+		Name: i.Name, Url: i.URL, Audience: i.Audience, Claim: i.Claim, Keys: i.Keys, KeysUrl: i.KeysURL, Authorities: i.CACerts,
 		Login: i.Login,
 	}}}
 }
@@ -232,7 +232,7 @@ func encodeIssuer(x rbac.Item) *api.RightsItem {
 func decodeIssuer(x *api.RightsIssuer) (rbac.Item, error) {
 	return &rbac.Issuer{
 		Name: x.GetName(), URL: x.GetUrl(), Audience: x.GetAudience(), Claim: x.GetClaim(),
-		Keys: x.GetKeys(), KeysURL: x.GetKeysUrl(), Authorities: x.GetAuthorities(),
+		Keys: x.GetKeys(), KeysURL: x.GetKeysUrl(), CACerts: x.GetAuthorities(),
 		Apart: true, Login: x.GetLogin(),
 	}, nil
 }

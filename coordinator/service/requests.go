@@ -105,18 +105,18 @@ var requestTable = []requestSpec{
 // requestSpec is the row of requestTable for one type of request.
 type requestSpec struct {
 	requestHandler
-	opensStream, idOptional, freesResources bool // see Greets, Unnumbered and Frees in Kind
+	opensStream, idOptional, freesResources bool // see IsHandshake, Unnumbered and NeverShed in Kind
 	countAllocs                             func(any) int
 }
 
 // Kind describes one type of request.
 type Kind struct {
-	Name       string // field name in conch.proto, such as "open_session"
-	Number     int    // index in the result of [Kinds]
-	Message    protoreflect.MessageType
-	Greets     bool // the request is the handshake that opens a stream
-	Unnumbered bool // the request may omit its ID
-	Frees      bool // the request reduces load or keeps sessions alive, and is never shed
+	Name        string // field name in conch.proto, such as "open_session"
+	Number      int    // index in the result of [Kinds]
+	Message     protoreflect.MessageType
+	IsHandshake bool // the request is the handshake that opens a stream
+	Unnumbered  bool // the request may omit its ID
+	NeverShed   bool // the request reduces load or keeps sessions alive, and is never shed
 
 	countAllocs    func(any) int            // counts a request's allocations besides the message itself
 	requiredAccess func(any) machine.Access // takes Call.request
@@ -130,9 +130,9 @@ func Kinds() []*Kind {
 		list[i] = &Kind{
 			Number:         i,
 			Message:        r.messageType,
-			Greets:         r.opensStream,
+			IsHandshake:    r.opensStream,
 			Unnumbered:     r.idOptional,
-			Frees:          r.freesResources || r.releases,
+			NeverShed:      r.freesResources || r.releases,
 			countAllocs:    r.countAllocs,
 			requiredAccess: r.requiredAccess,
 		}
@@ -219,7 +219,7 @@ func commandHandler[Q, T any, O interface {
 			c.request = op
 			return func() { s.submitCommand(c, op, encode) }, e
 		},
-		releases:       O(new(T)).Relieves(),
+		releases:       O(new(T)).FreesResources(),
 		requiredAccess: func(op any) machine.Access { return op.(O).Access() },
 	}
 }

@@ -71,7 +71,7 @@ func accessForListSessions(q *api.ListSessionsRequest) machine.Access {
 // either.
 func accessForCheckToken(q *api.CheckTokenRequest) machine.Access {
 	return machine.Access{
-		Rights: []rbac.Need{
+		Needs: []rbac.Need{
 			machine.ReadPermission(store.Locks, q.GetName(), ""), machine.ReadPermission(store.Elections, q.GetName(), ""),
 		},
 	}
@@ -86,6 +86,6 @@ func needsReadRange[Q any, P interface {
 }](q *Q) machine.Access {
 	p := P(q)
 	return machine.Access{
-		Rights: []rbac.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))},
+		Needs: []rbac.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))},
 	}
 }

@@ -50,7 +50,7 @@ func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node 
 	tb.Cleanup(n.cell.Machine().Close)
 	n.service = New(Config{
 		Cell: n.cell, CellName: "default", NodeName: "n1", Now: func() time.Duration { return n.now }, Wall: wall,
-		WatchStall: time.Second, MaxTurnTime: 3 * time.Millisecond, Questions: questions,
+		WatchStall: time.Second, MaxTurnTime: 3 * time.Millisecond, MaxRecheckBurst: questions,
 		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n, Log: n,
 		Delivered: func(int) {},
 	})
@@ -121,15 +121,15 @@ func (n *node) runTurn() (more bool) {
 
 // enableAuth enables authentication, with "root" as an administrator and "me" as an ordinary client.
 func (n *node) enableAuth() {
-	op := &machine.ChangeRights{By: rbac.Anonymous, Near: true, Changes: []rbac.Change{
+	op := &machine.ChangeRights{By: rbac.Anonymous, IsLocal: true, Changes: []rbac.Change{
 		{Item: &rbac.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
 		{Item: &rbac.Grant{To: "root", Role: "admin"}}, {Item: &rbac.Grant{To: "me", Role: "client"}},
 		{Item: &rbac.Settings{Mode: rbac.On}},
 	}}
 	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
 	n.runUntilIdle()
-	if n.cell.Machine().Rights().Mode() != rbac.On {
-		n.tb.Fatalf("after enabling authentication the mode is %v, want %v", n.cell.Machine().Rights().Mode(), rbac.On)
+	if n.cell.Machine().PermissionTable().Mode() != rbac.On {
+		n.tb.Fatalf("after enabling authentication the mode is %v, want %v", n.cell.Machine().PermissionTable().Mode(), rbac.On)
 	}
 }
 
@@ -137,15 +137,15 @@ func (n *node) enableAuth() {
 type fakeCaller struct {
 	Caller
 	name string
-	last Standing
+	last AuthInfo
 	by   *rbac.Table
 }
 
 func (c *fakeCaller) Host() string { return "" }
 
-func (c *fakeCaller) Under(t *rbac.Table, _ int64) *Standing {
-	if c.last.Held == nil || c.by != t {
-		c.by, c.last = t, Standing{Identity: c.name, Held: t.EffectivePermissions(c.name), Shows: true}
+func (c *fakeCaller) Authenticate(t *rbac.Table, _ int64) *AuthInfo {
+	if c.last.Permissions == nil || c.by != t {
+		c.by, c.last = t, AuthInfo{Identity: c.name, Permissions: t.EffectivePermissions(c.name), HasCredential: true}
 	}
 	return &c.last
 }
@@ -159,13 +159,13 @@ type client struct {
 	reservedBytes int // the response memory that the call has asked for
 }
 
-func (c *client) Room(bytes int, _ func()) bool {
+func (c *client) ReserveResponse(bytes int, _ func()) bool {
 	c.reservedBytes += bytes
 	return true
 }
 
 func (c *client) Respond(r *api.Response) { c.Deliver(r) }
-func (c *client) Over() bool              { return c.over }
+func (c *client) IsFinished() bool        { return c.over }
 func (c *client) Charge(int)              {}
 func (c *client) Tenant() string          { return c.tenant }
 
@@ -180,12 +180,12 @@ func (c *client) Finish(api.Code) (open bool) {
 	return open
 }
 
-// noopOutlet is an Outlet that does nothing, for tests that read responses from the calls.
-type noopOutlet struct{ Outlet }
+// noopQueue is a ResponseQueue that does nothing, for tests that read responses from the calls.
+type noopQueue struct{ ResponseQueue }
 
-func (noopOutlet) Holds(bool)       {}
-func (noopOutlet) SendFirst(uint64) {}
-func (noopOutlet) Write(bool)       {}
+func (noopQueue) SetHasState(bool) {}
+func (noopQueue) SendFirst(uint64) {}
+func (noopQueue) Write(bool)       {}
 
 var kinds = Kinds()
 
@@ -196,7 +196,7 @@ func kindNamed(name string) *Kind {
 // prepareRequest prepares a request from the caller who. st is nil for a unary call.
 func (n *node) prepareRequest(who Caller, st *Stream, kind string, q any) (*client, Item) {
 	c, m := &client{}, n.cell.Machine()
-	it, e := n.service.Prepare(&Call{Client: c, Kind: kindNamed(kind), Caller: who, Stream: st}, q, m.Rights(), int64(m.Now()))
+	it, e := n.service.Prepare(&Call{Client: c, Kind: kindNamed(kind), Caller: who, Stream: st}, q, m.PermissionTable(), int64(m.Now()))
 	if e != nil {
 		n.tb.Fatalf("preparing the %s request: %v", kind, e)
 	}
@@ -258,7 +258,7 @@ func TestNoisyTenantDelaysAnotherTenantByAtMost10ms(t *testing.T) {
 func TestQueuedReadIsSkippedIfItsStreamHasEnded(t *testing.T) {
 	n := newNode(t, 1)
 	for _, gone := range []bool{true, false} {
-		st := &Stream{Out: noopOutlet{}}
+		st := &Stream{Out: noopQueue{}}
 		c := n.submitRequest("me", st, "list_locks", &api.ListLocksRequest{})
 		if gone {
 			n.Submit(Item{Run: func() { n.service.Leave(st) }})

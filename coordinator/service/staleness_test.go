@@ -12,12 +12,12 @@ import (
 
 // recorder is an outlet that records how its stream and the stream's watches end.
 type recorder struct {
-	noopOutlet
+	noopQueue
 	ended, watchEnded *api.Error
 }
 
-func (r *recorder) End(e *api.Error) { r.ended = e }
-func (r *recorder) Room(int) bool    { return true }
+func (r *recorder) End(e *api.Error)  { r.ended = e }
+func (r *recorder) CanQueue(int) bool { return true }
 
 func (r *recorder) Push(response *api.Response) {
 	if response.GetError() != nil {

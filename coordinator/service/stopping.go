@@ -25,7 +25,8 @@ func encodeStopping(m *machine.Machine, g *locks.LostGrant, n locks.Name, see id
 	return &api.StoppingHolder{
 		Session: uint64(g.Session), Token: uint64(g.Token), Labels: g.Labels.Map(), Identity: see(g.Owner),
 		Name: string(n), Mode: api.Mode(it.Mode), Permits: it.Permits,
-		RemainingMs: max(1, millis(g.Until()-m.Now())), DeadlineMs: millis(g.Deadline - m.Now()), LastHeardMs: millis(m.Now() - g.Heard),
+		RemainingMs: max(1, millis(g.Until()-m.Now())), DeadlineMs: millis(g.Deadline - m.Now()),
+		LastHeardMs:    millis(m.Now() - g.RenewedAt),
 		DisconnectedMs: disconnectedMillis(m, g.Session),
 	}
 }

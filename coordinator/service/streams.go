@@ -23,7 +23,7 @@ type streamRegistry struct {
 	waits *unaryWaits
 	open  ordered.Map[uint64, *Stream] // keyed by Stream.Number
 
-	rightsTable          *rbac.Table   // the permission table that syncRights published last
+	permissionTable      *rbac.Table   // the permission table that syncPermissions published last
 	lastStreamBeforeAuth uint64        // number of the last stream opened while authentication was disabled
 	lastReauthorized     time.Duration // when reauthorize last ran on a tick
 }
@@ -72,7 +72,7 @@ func (ss *streamRegistry) each(f func(*Stream)) {
 func (ss *streamRegistry) register(st *Stream) {
 	ss.open.Set(st.Number, st)
 	st.watches = ss.hub.NewSet(watchSink{ss.eventLoop, st})
-	st.watches.Sees = func() bool { return ss.authorizer.maySeeHolders(st.Caller) }
+	st.watches.MaySeeIdentity = func() bool { return ss.authorizer.maySeeHolders(st.Caller) }
 	st.watches.Steady = st.Local
 }
 
@@ -99,7 +99,7 @@ func authenticateHandler() requestHandler {
 			if c.Stream == nil {
 				return nil, apierror.Invalid("authenticate: only valid on a stream, not as a single HTTP request")
 			}
-			next := s.cfg.Secrets.Showing(c.Caller, q.(*api.AuthenticateRequest).GetCredential())
+			next := s.cfg.Secrets.WithCredential(c.Caller, q.(*api.AuthenticateRequest).GetCredential())
 			return func() { s.streams.authenticate(c, next) }, nil
 		},
 	}
@@ -109,8 +109,8 @@ func authenticateHandler() requestHandler {
 // sessions.
 func (ss *streamRegistry) authenticate(c *Call, next Caller) {
 	ss.reads.runAfterCatchUp(c, func() { // the credential may be newer than what this node has applied
-		t, now := ss.machine().Rights(), int64(ss.machine().Now())
-		was, is := c.Caller.Under(t, now), next.Under(t, now)
+		t, now := ss.machine().PermissionTable(), int64(ss.machine().Now())
+		was, is := c.Caller.Authenticate(t, now), next.Authenticate(t, now)
 		switch {
 		case !t.Mode().Enforced(): // permissions are not enforced, so any credential is accepted
 		case is.Rejection != nil:
@@ -122,7 +122,7 @@ func (ss *streamRegistry) authenticate(c *Call, next Caller) {
 				is.Identity, was.Identity))
 			return
 		}
-		c.Caller.Become(next)
+		c.Caller.ReplaceCredential(next)
 		ss.reply(c, &api.Response{Result: &api.Response_Authenticate{Authenticate: &api.AuthenticateResponse{
 			ExpiresInMs: ss.credentialTTLMillis(c.Caller), ExpiresSoon: ss.credentialExpiresSoon(c.Caller),
 		}}})
@@ -151,14 +151,14 @@ func (ss *streamRegistry) evictOnStaleNode() {
 	})
 }
 
-// syncRights publishes and enforces a changed permission table. It must run after entries are applied, and before their events
+// syncPermissions publishes and enforces a changed permission table. It must run after entries are applied, and before their events
 // are sent to clients.
-func (ss *streamRegistry) syncRights() {
-	t, was := ss.machine().Rights(), ss.rightsTable
+func (ss *streamRegistry) syncPermissions() {
+	t, was := ss.machine().PermissionTable(), ss.permissionTable
 	if t == was {
 		return
 	}
-	ss.rightsTable = t
+	ss.permissionTable = t
 	if opened := ss.cfg.Node.PublishPermissions(t); !was.Mode().Enabled() {
 		ss.lastStreamBeforeAuth = opened
 	}
@@ -173,7 +173,7 @@ func (ss *streamRegistry) syncRights() {
 // presented a credential, because its session may end with the stream.
 func (ss *streamRegistry) endStreamsFromBeforeAuth() {
 	ss.each(func(st *Stream) {
-		if st.Number <= ss.lastStreamBeforeAuth && (!st.Local || ss.standingOf(st.Caller).Identity == rbac.Anonymous) {
+		if st.Number <= ss.lastStreamBeforeAuth && (!st.Local || ss.authInfoOf(st.Caller).Identity == rbac.Anonymous) {
 			st.Out.End(apierror.Unavailable("authentication was enabled: reconnect"))
 		}
 	})
@@ -181,7 +181,7 @@ func (ss *streamRegistry) endStreamsFromBeforeAuth() {
 
 // reauthorize ends the streams, watches and waiting unary claims that the current permissions no longer allow.
 func (ss *streamRegistry) reauthorize() {
-	t, now := ss.machine().Rights(), int64(ss.machine().Now())
+	t, now := ss.machine().PermissionTable(), int64(ss.machine().Now())
 	if !t.Mode().Enforced() {
 		ss.applyGate()
 		return
@@ -194,7 +194,7 @@ func (ss *streamRegistry) reauthorize() {
 			return
 		}
 		st.watches.Review(func(space api.Space, key, end string) *api.Error {
-			if n := machine.ReadPermission(store.Space(space), key, end); !s.Held.May(n) {
+			if n := machine.ReadPermission(store.Space(space), key, end); !s.Permissions.May(n) {
 				return s.permissionDenied(n)
 			}
 			return nil
@@ -248,11 +248,11 @@ type watchSink struct {
 	stream *Stream
 }
 
-// Room implements [watch.Sink].
-func (s watchSink) Room(bytes int) bool { return s.stream.Out.Room(bytes) }
+// CanQueue implements [watch.Sink].
+func (s watchSink) CanQueue(bytes int) bool { return s.stream.Out.CanQueue(bytes) }
 
-// Tell implements [watch.Sink].
-func (s watchSink) Tell(id uint64, r *api.WatchResponse) {
+// Push implements [watch.Sink].
+func (s watchSink) Push(id uint64, r *api.WatchResponse) {
 	s.loop.pushToStream(s.stream, &api.Response{Id: id, Result: &api.Response_Watch{Watch: r}})
 }
 
@@ -284,7 +284,7 @@ func (ss *streamRegistry) startWatch(c *Call, q *api.WatchRequest) {
 			ss.reject(c, e)
 			return
 		}
-		c.Stream.Out.Holds(true)
+		c.Stream.Out.SetHasState(true)
 		ss.reply(c, &api.Response{Result: &api.Response_Watch{Watch: started}})
 	}
 	// This node may lag behind the revision.

@@ -24,7 +24,7 @@ func (l *eventLoop) currentTime() rbac.Moment {
 // eachExpiringToken calls f for each access token that is in use and has an expiry, earliest first, until f returns false.
 func (a *rbacHandler) eachExpiringToken(at rbac.Moment, f func(*rbac.Credential) bool) {
 	seen := 0
-	a.machine().Rights().Expiring(at.Now, func(x *rbac.Credential) bool {
+	a.machine().PermissionTable().Expiring(at.Now, func(x *rbac.Credential) bool {
 		seen++
 		used := a.machine().LastUse(x.ID).Millis
 		return (used == 0 || at.Millis-used > tokenInUseWindow.Milliseconds() || f(x)) && seen < maxExpiringScanned
@@ -33,10 +33,10 @@ func (a *rbacHandler) eachExpiringToken(at rbac.Moment, f func(*rbac.Credential)
 
 // expiringTokensFor lists the access tokens that expire soon and that the caller may see.
 func (a *rbacHandler) expiringTokensFor(c Caller) (list []*api.RightsCredential) {
-	t, at := a.machine().Rights(), a.currentTime()
+	t, at := a.machine().PermissionTable(), a.currentTime()
 	who := PrincipalOf(c, t, at.Now)
 	a.eachExpiringToken(at, func(x *rbac.Credential) bool {
-		if x.ExpiresSoon(at) && (who.Sees(x) || who.Credential == x.ID) {
+		if x.ExpiresSoon(at) && (who.MayRead(x) || who.Credential == x.ID) {
 			list = append(list, a.encodeCredential(x))
 		}
 		return len(list) < bounds.MaxListedTokens
@@ -62,8 +62,8 @@ func (a *rbacHandler) firstTokenExpiry() (first int64, soon int) {
 
 // credentialExpiresSoon reports whether a caller has to replace its access token or client certificate soon.
 func (l *eventLoop) credentialExpiresSoon(c Caller) bool {
-	t, at := l.machine().Rights(), l.currentTime()
-	s := c.Under(t, at.Now)
+	t, at := l.machine().PermissionTable(), l.currentTime()
+	s := c.Authenticate(t, at.Now)
 	if s.Certified {
 		return s.Renewal != 0 && l.cfg.Wall() >= s.Renewal
 	}
@@ -74,8 +74,8 @@ func (l *eventLoop) credentialExpiresSoon(c Caller) bool {
 // credentialTTLMillis returns the remaining lifetime of the caller's credential. It returns 0 if the credential never expires or
 // is invalid.
 func (l *eventLoop) credentialTTLMillis(c Caller) uint64 {
-	t, now := l.machine().Rights(), int64(l.machine().Now())
-	s := c.Under(t, now)
+	t, now := l.machine().PermissionTable(), int64(l.machine().Now())
+	s := c.Authenticate(t, now)
 	if s.Rejection != nil {
 		return 0
 	}

@@ -179,7 +179,7 @@ func (w *unaryWaits) expire(now time.Duration) {
 			if now >= x.deadline {
 				x.call.Reject(stillWaitingError(id))
 			}
-			if !x.call.Over() {
+			if !x.call.IsFinished() {
 				kept = append(kept, x)
 			}
 		}
@@ -192,7 +192,7 @@ func (w *unaryWaits) expire(now time.Duration) {
 				b.call.Reject(apierror.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry",
 					slices.Sorted(maps.Keys(b.unacked))[0]))
 			}
-			if !b.call.Over() {
+			if !b.call.IsFinished() {
 				kept = append(kept, b)
 			}
 		}

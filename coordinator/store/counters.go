@@ -27,7 +27,7 @@ func (op *PutOp) checkCounter() error {
 		return fmt.Errorf("put of key %q: %w: a numbered key is new, and has nothing to keep", op.Key, ErrInvalidOp)
 	case op.Numbered && len(op.Key) > MaxKey-MaxNumber:
 		return fmt.Errorf("numbered key of %d bytes: %w: at most %d bytes are allowed before the number",
-			len(op.Key), ErrKeyBounds, MaxKey-MaxNumber)
+			len(op.Key), ErrKeyLimit, MaxKey-MaxNumber)
 	}
 	if err := checkKey(op.Counter); err != nil {
 		return fmt.Errorf("counter: %w", err)

@@ -78,7 +78,7 @@ func TestInvalidSequentialKeyPutsAreRejectedWithoutEffect(t *testing.T) {
 		"no number":              {[]Op{{Put: &PutOp{Key: "q", Counter: "text"}}}, ErrInvalidOp},
 		"the last number":        {[]Op{{Put: &PutOp{Key: "q", Counter: "last"}}}, ErrInvalidOp},
 		"nothing to keep":        {[]Op{{Put: &PutOp{Key: "q", Counter: "n", Numbered: true, KeepValue: true}}}, ErrInvalidOp},
-		"no room for the number": {[]Op{numberedPut(string(make([]byte, MaxKey-5)))}, ErrKeyBounds},
+		"no room for the number": {[]Op{numberedPut(string(make([]byte, MaxKey-5)))}, ErrKeyLimit},
 		"a quota of keys":        {[]Op{numberedPut("small/"), numberedPut("small/")}, ErrPathKeys},
 		"a quota of the counter": {[]Op{{Put: &PutOp{Key: "small/a", Counter: "small/n"}}}, ErrPathKeys},
 	} {

@@ -212,7 +212,7 @@ func TestLargeRevisionIsCompactedInBoundedSteps(t *testing.T) {
 }
 
 // TestStoreStaysFullUntilCompactionFreesEnoughSpace checks that a store whose large revision is dropped in steps stays full until its size
-// falls below Room.
+// falls below ResumeBytes.
 func TestStoreStaysFullUntilCompactionFreesEnoughSpace(t *testing.T) {
 	s := New(Options{QuotaBytes: 400_000, KeepMillis: 1000})
 	s.Gradual = true
@@ -225,15 +225,15 @@ func TestStoreStaysFullUntilCompactionFreesEnoughSpace(t *testing.T) {
 	}
 	tx.EndRevision()
 	tx.Commit()
-	for steps := 0; s.Bytes() >= s.Room(); steps++ {
+	for steps := 0; s.Bytes() >= s.ResumeBytes(); steps++ {
 		if !s.Full() {
-			t.Fatalf("after %d steps Full = false with %d bytes, want true until the size is below %d", steps, s.Bytes(), s.Room())
+			t.Fatalf("after %d steps Full = false with %d bytes, want true until the size is below %d", steps, s.Bytes(), s.ResumeBytes())
 		}
 		tx := s.Begin()
 		tx.AutoCompact(2000)
 		tx.Commit()
 	}
 	if s.Full() {
-		t.Errorf("Full = true with %d bytes, want false below %d", s.Bytes(), s.Room())
+		t.Errorf("Full = true with %d bytes, want false below %d", s.Bytes(), s.ResumeBytes())
 	}
 }

@@ -241,17 +241,17 @@ const (
 	maxRowValue = 1 << 30 // bytes of any row's value
 )
 
-// Bounds holds the limits on a transaction that depend on the cell's feature level.
-type Bounds struct{ Value, Ops, Depth int }
+// TxnLimits holds the limits on a transaction that depend on the cell's feature level.
+type TxnLimits struct{ Value, Ops, Depth int }
 
 // CurrentLimits returns the current transaction limits: MaxValue, MaxOps and MaxDepth.
-func CurrentLimits() Bounds { return Bounds{MaxValue, MaxOps, MaxDepth} }
+func CurrentLimits() TxnLimits { return TxnLimits{MaxValue, MaxOps, MaxDepth} }
 
 // FirstReleaseLimits returns the transaction limits of the first release.
-func FirstReleaseLimits() Bounds { return Bounds{1 << 20, 128, 4} }
+func FirstReleaseLimits() TxnLimits { return TxnLimits{1 << 20, 128, 4} }
 
 // Of returns the limits that apply to txn, which allow more operations if txn.Large is set.
-func (b Bounds) Of(txn *Txn) Bounds {
+func (b TxnLimits) Of(txn *Txn) TxnLimits {
 	if txn.Large {
 		b.Ops = MaxLargeOps
 	}
@@ -259,12 +259,12 @@ func (b Bounds) Of(txn *Txn) Bounds {
 }
 
 // Allow reports whether a transaction stays within the limits.
-func (b Bounds) Allow(txn *Txn) bool {
+func (b TxnLimits) Allow(txn *Txn) bool {
 	ops := 0
 	return b.allow(txn, 1, &ops)
 }
 
-func (b Bounds) allow(txn *Txn, depth int, ops *int) bool {
+func (b TxnLimits) allow(txn *Txn, depth int, ops *int) bool {
 	*ops += len(txn.Compares) + len(txn.Success) + len(txn.Failure)
 	if depth > b.Depth || *ops > b.Ops {
 		return false
@@ -282,8 +282,8 @@ func (b Bounds) allow(txn *Txn, depth int, ops *int) bool {
 // The kinds of rejection, for use with errors.Is. A rejected request leaves the state unchanged. The wrapping error states the
 // offending value and the limit.
 var (
-	ErrKeyBounds     = errors.New("key out of bounds")
-	ErrValueBounds   = errors.New("value out of bounds")
+	ErrKeyLimit      = errors.New("key out of bounds")
+	ErrValueLimit    = errors.New("value out of bounds")
 	ErrSpace         = errors.New("no such space")
 	ErrCompacted     = errors.New("revision has been compacted")
 	ErrFuture        = errors.New("revision has not happened yet")
@@ -330,14 +330,14 @@ func checkSpace(space Space) error {
 
 func checkKey(key string) error {
 	if len(key) == 0 || len(key) > MaxKey {
-		return fmt.Errorf("key of %d bytes: %w: 1 to %d bytes are allowed", len(key), ErrKeyBounds, MaxKey)
+		return fmt.Errorf("key of %d bytes: %w: 1 to %d bytes are allowed", len(key), ErrKeyLimit, MaxKey)
 	}
 	return nil
 }
 
 func checkValue(n, limit int) error {
 	if n > limit {
-		return fmt.Errorf("value of %d bytes: %w: at most %d bytes are allowed", n, ErrValueBounds, limit)
+		return fmt.Errorf("value of %d bytes: %w: at most %d bytes are allowed", n, ErrValueLimit, limit)
 	}
 	return nil
 }

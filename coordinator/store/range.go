@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// Range returns the records that match a query. It can return ErrSpace, ErrKeyBounds, ErrInvalidOp (an unknown sort order),
+// Range returns the records that match a query. It can return ErrSpace, ErrKeyLimit, ErrInvalidOp (an unknown sort order),
 // ErrFuture and ErrCompacted. Its cost is proportional to the number of records in the range, plus the number of later events
 // when reading a past revision. While a batch is open, it sees the batch's writes.
 func (s *Store) Range(q Query) (RangeResult, error) {
@@ -47,7 +47,7 @@ func checkKeyRange(key, end string) error {
 		return err
 	}
 	if len(end) > MaxKey {
-		return fmt.Errorf("end of range of %d bytes: %w: at most %d bytes are allowed", len(end), ErrKeyBounds, MaxKey)
+		return fmt.Errorf("end of range of %d bytes: %w: at most %d bytes are allowed", len(end), ErrKeyLimit, MaxKey)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ type RangeResult struct {
 
 // CheckTxn returns an error if a transaction is malformed or exceeds the limits b, without reading the state. [Tx.Txn] makes the
 // same check with the newest limits.
-func CheckTxn(txn *Txn, b Bounds) error {
+func CheckTxn(txn *Txn, b TxnLimits) error {
 	if err := checkTxn(txn, b); err != nil {
 		return fmt.Errorf("txn: %w", err)
 	}

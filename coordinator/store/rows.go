@@ -146,11 +146,11 @@ func (r *rows) Examined() uint64 { return r.engine.examined }
 func (r *rows) Bytes() int64 { return r.bytes }
 
 // Full reports whether the state has reached its quota. The store does not enforce the quota; the caller should reject changes
-// that enlarge the state. To avoid flapping, Full stays true until Bytes falls below Room.
+// that enlarge the state. To avoid flapping, Full stays true until Bytes falls below ResumeBytes.
 func (r *rows) Full() bool { return r.quotaReached }
 
-// Room returns the size below which a full store stops being full: 95% of the quota.
-func (r *rows) Room() int64 { return r.options.QuotaBytes - r.options.QuotaBytes/20 }
+// ResumeBytes returns the size below which a full store stops being full: 95% of the quota.
+func (r *rows) ResumeBytes() int64 { return r.options.QuotaBytes - r.options.QuotaBytes/20 }
 
 // resize adjusts the size of the state and updates Full. It runs at every change rather than at commit, so that Full does not
 // depend on how calls are batched.
@@ -161,7 +161,7 @@ func (r *rows) resize(by int) {
 	case quota <= 0:
 	case r.bytes >= quota:
 		r.quotaReached = true
-	case r.bytes < r.Room():
+	case r.bytes < r.ResumeBytes():
 		r.quotaReached = false
 	}
 }

@@ -101,9 +101,9 @@ func (w *Snapshot) Close() {
 	w.s, w.preimages, w.ended, w.pending, w.valueRest, w.valueTail = nil, nil, true, nil, "", chunkParts{}
 }
 
-// Held returns the estimated memory of the old rows that the snapshot has saved. It grows with each change ahead of the cursor,
+// PreimageBytes returns the estimated memory of the old rows that the snapshot has saved. It grows with each change ahead of the cursor,
 // until Close.
-func (w *Snapshot) Held() int64 { return w.preimageBytes }
+func (w *Snapshot) PreimageBytes() int64 { return w.preimageBytes }
 
 // Next returns the next piece of the snapshot, and whether it is the last piece. It uses buf if its capacity suffices (a little
 // over 64 KiB). The pieces of a backup can be much smaller.
@@ -215,7 +215,7 @@ func (r *rows) currentValue(key, value string) string {
 }
 
 // savePreimage saves a row's old value in every open snapshot that has not reached the row yet. The strings must pin no block, so
-// that Held covers what the snapshot keeps in memory.
+// that PreimageBytes covers what the snapshot keeps in memory.
 func (r *rows) savePreimage(key, was string, had bool) {
 	for _, w := range r.snapshots {
 		if w.needsPreimage(key) {

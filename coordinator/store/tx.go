@@ -86,7 +86,7 @@ func (t *Tx) EndRevision() (rev uint64, wrote bool) {
 func (t *Tx) KeepHistory() { t.keepsHistory = true }
 
 // Put writes a record with the given value and owning session (0 for none). It returns the previous record, or the zero Record.
-// On ErrSpace, ErrKeyBounds or ErrValueBounds, nothing changes.
+// On ErrSpace, ErrKeyLimit or ErrValueLimit, nothing changes.
 func (t *Tx) Put(space Space, key string, value []byte, session uint64) (prev Record, err error) {
 	if err := checkWrite(space, key, len(value), MaxValue); err != nil {
 		return Record{}, fmt.Errorf("put: %w", err)

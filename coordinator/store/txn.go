@@ -118,7 +118,7 @@ type DeleteResult struct {
 
 // Txn executes a transaction within the current revision. All checks run before the first write, so nothing changes on error.
 //
-// These errors do not depend on the state: ErrTooManyOps, ErrTooDeep, ErrInvalidOp, ErrKeyBounds, ErrValueBounds, ErrSpace and
+// These errors do not depend on the state: ErrTooManyOps, ErrTooDeep, ErrInvalidOp, ErrKeyLimit, ErrValueLimit, ErrSpace and
 // ErrDuplicateKey.
 //
 // These errors do: ErrKeyNotFound (keeping the value or owner of a missing key), ErrSessionAbsent, ErrFuture, ErrCompacted,

@@ -8,7 +8,7 @@ import (
 )
 
 // checkTxn validates a transaction without reading the state.
-func checkTxn(txn *Txn, b Bounds) error {
+func checkTxn(txn *Txn, b TxnLimits) error {
 	ops := 0
 	if err := b.Of(txn).checkShape(txn, 1, &ops); err != nil {
 		return err
@@ -25,7 +25,7 @@ func checkTxn(txn *Txn, b Bounds) error {
 }
 
 // checkShape validates each compare and operation on its own, and their total number and nesting depth.
-func (b Bounds) checkShape(txn *Txn, depth int, ops *int) error {
+func (b TxnLimits) checkShape(txn *Txn, depth int, ops *int) error {
 	if depth > b.Depth {
 		return fmt.Errorf("%w: at most %d levels are allowed", ErrTooDeep, b.Depth)
 	}
@@ -86,7 +86,7 @@ func (c *Compare) matches(r Record, work *int) bool {
 	}
 }
 
-func (op *Op) check(b Bounds, depth int, ops *int) error {
+func (op *Op) check(b TxnLimits, depth int, ops *int) error {
 	set := 0
 	for _, is := range []bool{op.Range != nil, op.Put != nil, op.Delete != nil, op.Txn != nil} {
 		if is {
@@ -114,7 +114,7 @@ func (op *Op) check(b Bounds, depth int, ops *int) error {
 	}
 }
 
-func (op *PutOp) check(b Bounds) error {
+func (op *PutOp) check(b TxnLimits) error {
 	if op.KeepValue && len(op.Value) > 0 {
 		return fmt.Errorf("put of key %q: %w: a value and to keep the value", op.Key, ErrInvalidOp)
 	}

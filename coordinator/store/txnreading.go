@@ -109,8 +109,8 @@ func (r *TxnReading) Work() int {
 // ApplyWork returns the part of Work that applying the transaction would take even without its range reads.
 func (r *TxnReading) ApplyWork() int { return r.applyWork }
 
-// Returned returns the size of the result's records that have been read so far.
-func (r *TxnReading) Returned() int { return r.budget.returnedBytes }
+// ReturnedBytes returns the size of the result's records that have been read so far.
+func (r *TxnReading) ReturnedBytes() int { return r.budget.returnedBytes }
 
 // Result returns the transaction's result after the last step.
 func (r *TxnReading) Result() *TxnResult { return &r.result }

@@ -40,7 +40,7 @@ func (h *Hub) catchUpStep() {
 	var last *watch
 	from := uint64(math.MaxUint64) // at first, the lowest revision of the watches other than last
 	for _, st := range h.setsCatchingUp.Values() {
-		if !st.sink.Room(maxCatchUpBytes) {
+		if !st.sink.CanQueue(maxCatchUpBytes) {
 			if st.stalledSince == 0 {
 				st.stalledSince = h.cfg.Now()
 			}
@@ -98,7 +98,7 @@ func (h *Hub) catchUpStep() {
 		var unproven []*watch
 		for n, w := range st.catchingUp {
 			if w.nextRevision < next && w.nextRevision >= from && !w.blockedByPartialRevision() {
-				if work >= maxCatchUpWork || !st.sink.Room(0) {
+				if work >= maxCatchUpWork || !st.sink.CanQueue(0) {
 					kept = append(kept, st.catchingUp[n:]...)
 					break
 				}

@@ -16,8 +16,8 @@ type listener struct {
 	events map[uint64][]*api.WatchEvent
 }
 
-func (l *listener) Room(int) bool { return true }
-func (l *listener) Tell(id uint64, r *api.WatchResponse) {
+func (l *listener) CanQueue(int) bool { return true }
+func (l *listener) Push(id uint64, r *api.WatchResponse) {
 	l.events[id] = append(l.events[id], r.GetEvents()...)
 }
 func (l *listener) End(id uint64, e *api.Error) { l.t.Errorf("watch %d ended unexpectedly: %v", id, e) }

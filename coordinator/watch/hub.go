@@ -72,10 +72,10 @@ func (w *watch) covers(k string) bool {
 
 // Sink receives the events of a [Set], such as the stream of a client.
 type Sink interface {
-	// Room reports whether the sink can queue the given number of additional bytes.
-	Room(bytes int) bool
-	// Tell queues a response for a watch, and End queues the error that ended a watch.
-	Tell(id uint64, r *api.WatchResponse)
+	// CanQueue reports whether the sink can queue the given number of additional bytes.
+	CanQueue(bytes int) bool
+	// Push queues a response for a watch, and End queues the error that ended a watch.
+	Push(id uint64, r *api.WatchResponse)
 	End(id uint64, e *api.Error)
 }
 
@@ -126,8 +126,8 @@ type Set struct {
 	//   - A revision that takes several steps is not interleaved with events of other watches.
 	//   - Progress is reported even if nothing has changed since the last report.
 	Steady bool
-	// Sees reports whether the sink may see the identities of lock holders. If nil, it may not.
-	Sees func() bool
+	// MaySeeIdentity reports whether the sink may see the identities of lock holders. If nil, it may not.
+	MaySeeIdentity func() bool
 
 	hub            *Hub
 	id             uint64
@@ -243,7 +243,7 @@ func (st *Set) confirmIfSynced() {
 	}
 	if st.maxFutureStart <= revision {
 		st.confirmPending = false
-		st.sink.Tell(0, &api.WatchResponse{Revision: revision})
+		st.sink.Push(0, &api.WatchResponse{Revision: revision})
 	}
 }
 
@@ -324,7 +324,9 @@ func (w *watch) blockedByPartialRevision() bool {
 }
 
 // canDeliver reports whether the sink can take the given number of bytes in one step.
-func (st *Set) canDeliver(bytes int) bool { return bytes <= maxDeliveryBytes && st.sink.Room(bytes) }
+func (st *Set) canDeliver(bytes int) bool {
+	return bytes <= maxDeliveryBytes && st.sink.CanQueue(bytes)
+}
 
 // estimateSize returns the approximate encoded size of the events at the given indexes.
 func estimateSize(events []store.Event, indexes []int) (n int) {
@@ -355,12 +357,12 @@ func (h *Hub) deliver(w *watch, events []store.Event, indexes []int, encoded *en
 			if events[indexes[n+1]].Revision() > e.Revision() {
 				r.Revision = e.Revision()
 			}
-			w.set.sink.Tell(w.id, r)
+			w.set.sink.Push(w.id, r)
 			r, size = &api.WatchResponse{}, 0
 		}
 	}
 	r.Revision = upTo
-	w.set.sink.Tell(w.id, r)
+	w.set.sink.Push(w.id, r)
 	w.nextRevision, w.confirmedRevision = max(w.nextRevision, upTo+1), max(w.confirmedRevision, upTo)
 	h.cfg.Delivered(len(indexes))
 }
@@ -372,7 +374,7 @@ type eventFormat struct {
 }
 
 func eventFormatOf(w *watch) eventFormat {
-	return eventFormat{w.withPrev, w.space != store.Keys && w.set.Sees != nil && w.set.Sees()}
+	return eventFormat{w.withPrev, w.space != store.Keys && w.set.MaySeeIdentity != nil && w.set.MaySeeIdentity()}
 }
 
 // encodedEventCache holds encoded events by format, so that watches with the same format share them.
@@ -410,7 +412,7 @@ func (h *Hub) sendProgress(w *watch, revision uint64) {
 		return
 	}
 	w.nextRevision, w.confirmedRevision = max(w.nextRevision, revision+1), revision
-	w.set.sink.Tell(w.id, &api.WatchResponse{Revision: revision})
+	w.set.sink.Push(w.id, &api.WatchResponse{Revision: revision})
 }
 
 // Sweep ends the lagging watches of clients that have not read for Config.Stall, and sends periodic progress reports.
@@ -438,7 +440,7 @@ func (h *Hub) Sweep(now time.Duration) {
 func (h *Hub) broadcastProgress() {
 	h.lastProgressRevision = h.cfg.Store().Revision()
 	for _, st := range ordered.All(h.sets) {
-		if st.partialWatch != nil || !st.sink.Room(0) {
+		if st.partialWatch != nil || !st.sink.CanQueue(0) {
 			continue
 		}
 		var due []*watch

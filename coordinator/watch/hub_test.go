@@ -149,8 +149,8 @@ type slow struct {
 	told []string
 }
 
-func (s *slow) Room(int) bool { return !s.full }
-func (s *slow) Tell(id uint64, r *api.WatchResponse) {
+func (s *slow) CanQueue(int) bool { return !s.full }
+func (s *slow) Push(id uint64, r *api.WatchResponse) {
 	s.told = append(s.told, fmt.Sprintf("%d: %d events up to %d", id, len(r.GetEvents()), r.GetRevision()))
 	if len(r.GetEvents()) > 0 {
 		s.full = true

@@ -39,9 +39,9 @@ func newResumeWorld(t *testing.T) *resumeWorld {
 	return w
 }
 
-func (w *resumeWorld) Room(int) bool              { return true }
+func (w *resumeWorld) CanQueue(int) bool          { return true }
 func (w *resumeWorld) End(_ uint64, e *api.Error) { w.ended = e }
-func (w *resumeWorld) Tell(_ uint64, r *api.WatchResponse) {
+func (w *resumeWorld) Push(_ uint64, r *api.WatchResponse) {
 	for _, e := range r.GetEvents() {
 		w.revisions = append(w.revisions, e.GetKv().GetModRevision())
 	}

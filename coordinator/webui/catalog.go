@@ -171,7 +171,7 @@ func (c *catalog) readLock(name string) (e Entry, text func() string, ok bool) {
 	if l == nil {
 		return e, nil, false
 	}
-	e = Entry{Name: name, Waiting: l.Waiting()}
+	e = Entry{Name: name, Waiting: l.WaitingCount()}
 	if h := l.Holder(); h != nil {
 		e.Host, e.Since = labelValue(c.labelsOf(h), "host"), h.Since
 	}
@@ -215,7 +215,7 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 		t.addStopping(c.lostLeaders(name))
 		v, ok = c.m.Election(v.Name, maxSearchedClaims)
 		if ok {
-			for _, s := range v.Standing {
+			for _, s := range v.Candidates {
 				t.addLabels(s.Labels)
 			}
 		}

@@ -95,7 +95,7 @@ func (p *UI) addElection(f *frame, t *tab) {
 	f.tables["queue"] = queue
 	f.tables["stopping"] = c.stoppingTable(locks.Name(name), c.lostLeaders(name), t.request.Rows)
 	v, _ := c.m.Election(locks.Name(name), t.request.Rows)
-	for _, s := range v.Standing {
+	for _, s := range v.Candidates {
 		r := c.waiterRow(t, s.Claim)
 		r.Value, r.Priority, r.preemptionRow = valueText(s.Value), s.Priority, c.preemptionRow(s.Candidate, s.Preemptor)
 		queue.add(claimKey(s.Claim), r)

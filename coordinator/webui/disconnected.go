@@ -61,7 +61,7 @@ func (c *catalog) visibleGrant(id sessions.ID, part *Part) (h warnings.Disconnec
 	}
 	examined := 0
 	for claim := range c.m.Locks().ClaimsOf(id) {
-		if claim.Granted() && describe(kindLocks, claim.First(), c.labelsOf(claim)) {
+		if claim.Granted() && describe(kindLocks, claim.FirstName(), c.labelsOf(claim)) {
 			return h, true
 		}
 		examined++

@@ -20,9 +20,9 @@ func disconnectOp(ids ...sessions.ID) *machine.Presence { return &machine.Presen
 func (s *pageHarness) openSessions(n int, ttl time.Duration) (ids []sessions.ID) {
 	for range n {
 		op := &machine.OpenSession{TTL: uint64(ttl.Milliseconds())}
-		binary.BigEndian.PutUint64(op.Nonce[8:], uint64(s.m.Sessions().Last()))
+		binary.BigEndian.PutUint64(op.Nonce[8:], uint64(s.m.Sessions().LastID()))
 		s.applyEntry(time.Now(), 0, op)
-		ids = append(ids, s.m.Sessions().Last())
+		ids = append(ids, s.m.Sessions().LastID())
 	}
 	return ids
 }

@@ -68,7 +68,7 @@ func (p *UI) servePausePlan(w http.ResponseWriter, r *http.Request) {
 	stored, err := p.cfg.Jobs.ReadRecord(r.Context(), q.Name)
 	var value []byte
 	if err == nil {
-		value, err = q.apply(&stored, cmp.Or(p.cfg.Who(r), "the web UI"))
+		value, err = q.apply(&stored, cmp.Or(p.cfg.Identity(r), "the web UI"))
 	}
 	switch {
 	case errors.Is(err, jobindex.ErrBusy):

@@ -31,7 +31,7 @@ type Request struct {
 	history     *keyHistory // nil except in the key view; its scan runs on the event loop
 }
 
-// Views whose permissions differ from the permissions for locks, as [Config.See] and [Config.Shows] receive them.
+// Views whose permissions differ from the permissions for locks, as [Config.See] and [Config.MayView] receive them.
 const (
 	KeysView      = "keys"  // the key browser, which needs permission to read any key
 	AuditView     = "audit" // the audit log

@@ -74,7 +74,7 @@ func (c *catalog) contactOf(id sessions.ID) contact {
 	if s == nil || s.Detached() {
 		return contact{}
 	}
-	return contact{Heard: c.wallMillis(s.Heard()), Expiry: c.expiryIfSilent(s), Disconnected: c.disconnectedSince(id)}
+	return contact{Heard: c.wallMillis(s.RenewedAt()), Expiry: c.expiryIfSilent(s), Disconnected: c.disconnectedSince(id)}
 }
 
 // lockRow is a lock in a list.
@@ -108,7 +108,7 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 	if l == nil {
 		return r, false
 	}
-	r = lockRow{Name: name, Mode: locks.Exclusive.String(), Holders: l.Holders(), Waiting: l.Waiting(), Aside: l.Aside()}
+	r = lockRow{Name: name, Mode: locks.Exclusive.String(), Holders: l.Holders(), Waiting: l.WaitingCount(), Aside: l.Aside()}
 	l.Holding(func(h *locks.Claim, item locks.Item) bool {
 		if r.Token == 0 {
 			r.Mode, r.Capacity = item.Mode.String(), l.Effective(item).Capacity
@@ -128,7 +128,7 @@ func (c *catalog) lockRow(name string) (r lockRow, ok bool) {
 		}
 		return false
 	})
-	if l.Delayed() != 0 {
+	if l.DelayedUntil() != 0 {
 		record := l.Record()
 		r.delayRow = c.delayRow(record.Delayed, record.Surplus, record.Last.Token)
 		r.FollowsRestore = c.m.WaitsAfterRestore(locks.Name(name))
@@ -332,13 +332,13 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 		if v.Record.Delayed > c.m.Now() {
 			r.delayRow = c.delayRow(v.Record.Delayed, v.Record.Surplus, v.Record.Token)
 		}
-		if heir := c.m.Elections().Find(v.Record.Heir); heir != nil && !heir.IsAside() {
+		if heir := c.m.Elections().Find(v.Record.Successor); heir != nil && !heir.IsAside() {
 			if e := c.m.Elections().Get(v.Name); e != nil && !c.preemptionRow(heir, e.Preemptor(heir)).IsSkipped {
 				r.Successor = jsonID(heir.ID.Session)
 			}
 		}
 	}
-	for _, s := range v.Standing {
+	for _, s := range v.Candidates {
 		r.Candidates = append(r.Candidates, candidate{
 			jsonID(s.ID.Session), briefLabels(s.Labels), valueText(s.Value), s.Priority, s.IsAside(), c.contactOf(s.ID.Session),
 			c.preemptionRow(s.Candidate, s.Preemptor),
@@ -421,7 +421,7 @@ func (c *catalog) claimsOf(session sessions.ID, limit int) (list []claimRow) {
 // labelsOf returns the labels of a claim. A claim without labels shows its session's labels, but only while authentication is
 // disabled: permission to observe a lock does not include its sessions.
 func (c *catalog) labelsOf(claim *locks.Claim) sessions.Labels {
-	if len(claim.Labels) == 0 && c.m.Rights().Mode() == rbac.Off {
+	if len(claim.Labels) == 0 && c.m.PermissionTable().Mode() == rbac.Off {
 		if s := c.m.Sessions().Get(claim.ID.Session); s != nil {
 			return s.Labels
 		}

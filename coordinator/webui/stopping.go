@@ -26,10 +26,10 @@ func (c *catalog) lossRow(h *locks.Claim) lossRow {
 
 // minHoldUntil returns when the minimum hold time of a grant ends, or 0 if none remains.
 func (c *catalog) minHoldUntil(h *locks.Claim) int64 {
-	if h.Hold == nil || h.Hold.Began+h.Hold.Min <= c.m.Now() {
+	if h.Hold == nil || h.Hold.GrantedAt+h.Hold.Min <= c.m.Now() {
 		return 0
 	}
-	return c.wallMillis(h.Hold.Began + h.Hold.Min)
+	return c.wallMillis(h.Hold.GrantedAt + h.Hold.Min)
 }
 
 // delayRow says why a lock or election stays unavailable after its last holder has gone.
@@ -65,7 +65,7 @@ type stoppingRow struct {
 func (c *catalog) stoppingRow(g *locks.LostGrant) stoppingRow {
 	return stoppingRow{
 		Session: jsonID(g.Session), Token: jsonID(g.Token), Labels: briefLabels(g.Labels), Disconnected: c.disconnectedSince(g.Session),
-		Heard: c.wallMillis(g.Heard), Deadline: c.wallMillis(g.Deadline), Until: c.wallMillis(g.Until()),
+		Heard: c.wallMillis(g.RenewedAt), Deadline: c.wallMillis(g.Deadline), Until: c.wallMillis(g.Until()),
 	}
 }
 

@@ -69,7 +69,7 @@ func (p *UI) serveStream(w http.ResponseWriter, r *http.Request) {
 	defer context.AfterFunc(p.cfg.Context, cancel)()
 
 	sees := func() viewPermissions {
-		may := func(view string) bool { return p.cfg.Shows(r, view) }
+		may := func(view string) bool { return p.cfg.MayView(r, view) }
 		s := viewPermissions{view: may(q.authorizedView()), sessions: may("sessions"), keyLocks: may(KeyLocks)}
 		if part := p.cfg.Part(r); part != nil {
 			s.visiblePartVersion = part.Version
@@ -78,7 +78,7 @@ func (p *UI) serveStream(w http.ResponseWriter, r *http.Request) {
 	}
 	first := sees()
 	t := &tab{
-		request: q, identity: p.cfg.Who(r), lists: q.neededLists(),
+		request: q, identity: p.cfg.Identity(r), lists: q.neededLists(),
 		mayPerform: func(a Action, name string) bool { return p.cfg.May(r, a, name) },
 		maySeeSession: func(id sessions.ID) bool {
 			return (q.visiblePart == nil && first.sessions) || (q.visiblePart != nil && q.visiblePart.Sessions.Has(SessionName(id)))

@@ -56,9 +56,9 @@ type Config struct {
 	SpareMemory func() int
 	// See authorizes a request for a view. It returns the denial, or nil if the client may see the view.
 	See func(r *http.Request, view string) *api.Error
-	// Shows reports whether the client may still see a view. It is called before each update, and does not count as a denied
+	// MayView reports whether the client may still see a view. It is called before each update, and does not count as a denied
 	// request.
-	Shows func(r *http.Request, view string) bool
+	MayView func(r *http.Request, view string) bool
 	// Offers reports whether See would allow a view. It does not count as a denied request.
 	Offers func(r *http.Request, view string) bool
 	// Part returns the names that a client with restricted permissions may see, or nil if the client may see everything.
@@ -66,8 +66,8 @@ type Config struct {
 	// May reports whether the client may perform an action on the named lock, election, session or job. The web UI hides other
 	// actions. The node authorizes the action again when the client requests it.
 	May func(r *http.Request, a Action, name string) bool
-	// Who returns the client's identity, or "" if authentication is disabled.
-	Who func(r *http.Request) string
+	// Identity returns the client's identity, or "" if authentication is disabled.
+	Identity func(r *http.Request) string
 	// Context ends with the node.
 	Context context.Context
 }

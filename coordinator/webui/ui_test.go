@@ -67,11 +67,11 @@ func newPageHarness(t testing.TB) *pageHarness {
 			}
 			return nil
 		},
-		Shows:   func(_ *http.Request, view string) bool { return view != s.hidden.Load() },
-		Offers:  func(*http.Request, string) bool { return true },
-		Who:     func(*http.Request) string { return "ann" },
-		May:     func(_ *http.Request, a Action, name string) bool { return name != "secret" },
-		Context: t.Context(),
+		MayView:  func(_ *http.Request, view string) bool { return view != s.hidden.Load() },
+		Offers:   func(*http.Request, string) bool { return true },
+		Identity: func(*http.Request) string { return "ann" },
+		May:      func(_ *http.Request, a Action, name string) bool { return name != "secret" },
+		Context:  t.Context(),
 	})
 	s.applyOpsAt(yesterday(), &machine.OpenSession{
 		Nonce:  sessions.Nonce{1},

@@ -78,9 +78,10 @@ func hasName(r *api.RangeResponse, name string) bool {
 // isHeld reports whether a lock of the protocol has a holder.
 func (p protocol) isHeld(n *frontendtest.Node, name string) bool {
 	if p.lockSpace == api.Space_KEYS {
-		return hasName(frontendtest.Ask[*api.RangeResponse](n, allKeys(api.Space_KEYS)), name)
+		return hasName(frontendtest.Request[*api.RangeResponse](n, allKeys(api.Space_KEYS)), name)
 	}
-	return slices.ContainsFunc(frontendtest.Ask[*api.ListLocksResponse](n, &api.ListLocksRequest{}).GetLocks(), func(l *api.LockInfo) bool {
+	listed := frontendtest.Request[*api.ListLocksResponse](n, &api.ListLocksRequest{}).GetLocks()
+	return slices.ContainsFunc(listed, func(l *api.LockInfo) bool {
 		return strings.HasSuffix(l.GetName(), name) && len(l.GetHolders()) > 0
 	})
 }
@@ -103,7 +104,7 @@ func runConcurrently(t *testing.T, what string, clients []client, f func(i int, 
 func TestConcurrentLoginsOfOneIdentityShareOneAccessToken(t *testing.T) {
 	eachProtocol(t, func(t *testing.T, p protocol) {
 		n := frontendtest.Start(t, p.frontend)
-		n.EnableRights()
+		n.EnableAuth()
 		for _, size := range []int{2 * rbac.MaxLogins, 1000} {
 			t.Run(fmt.Sprint(size), func(t *testing.T) {
 				if size == 1000 {
@@ -143,7 +144,7 @@ func TestHolderCanExtendAndReleaseLockWhenCellOrQuotaIsFull(t *testing.T) {
 		for name, fill := range fills {
 			t.Run(name, func(t *testing.T) {
 				n := frontendtest.Start(t, p.frontend)
-				n.EnableRights()
+				n.EnableAuth()
 				n.Grant("holder", "admin", "")
 				c, _ := p.connectClient(t, n.ClientAddress())
 				requireNoError(t, "login", c.login("holder", frontendtest.Password))

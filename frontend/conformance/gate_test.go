@@ -25,7 +25,7 @@ func TestOtherMachinesAreServedOnlyWhileAuthenticationIsEnforced(t *testing.T) {
 			t.Helper()
 			writeErr := c.write(name)
 			_, lockErr := c.lock(name, false)
-			stored := hasName(frontendtest.Ask[*api.RangeResponse](open, allKeys(api.Space_KEYS)), name)
+			stored := hasName(frontendtest.Request[*api.RangeResponse](open, allKeys(api.Space_KEYS)), name)
 			if writeErr == nil || stored {
 				t.Errorf("%s: another machine's write returned %v, want an error and no effect", name, writeErr)
 			}
@@ -39,7 +39,7 @@ func TestOtherMachinesAreServedOnlyWhileAuthenticationIsEnforced(t *testing.T) {
 			expectShutOut(early, "before")
 		}
 
-		open.EnableRights()
+		open.EnableAuth()
 		open.Grant("alice", "admin", "")
 		poll.Eventually(t, "the gated node to be ready", func() bool { return gated.CheckReady(t.Context()) == nil })
 		remote, _ := p.connectClient(t, gated.ClientAddress())
@@ -47,7 +47,7 @@ func TestOtherMachinesAreServedOnlyWhileAuthenticationIsEnforced(t *testing.T) {
 		requireNoError(t, "write", remote.write("enforced"))
 
 		dryRun := &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Mode{Mode: api.RightsMode_RIGHTS_TRIAL}}}
-		frontendtest.Ask[*api.ChangeRightsResponse](open, &api.ChangeRightsRequest{Changes: []*api.RightsChange{dryRun}})
+		frontendtest.Request[*api.ChangeRightsResponse](open, &api.ChangeRightsRequest{Changes: []*api.RightsChange{dryRun}})
 		if err := gated.CheckReady(t.Context()); err == nil {
 			t.Error("the gated node is ready in dry-run mode, want it not ready")
 		}

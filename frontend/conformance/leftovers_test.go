@@ -89,10 +89,10 @@ func listRecords(n *frontendtest.Node) (list []string) {
 	for _, s := range n.Sessions() {
 		list = append(list, fmt.Sprint("session ", s.GetId()))
 	}
-	for _, kv := range frontendtest.Ask[*api.RangeResponse](n, allKeys(api.Space_KEYS)).GetKvs() {
+	for _, kv := range frontendtest.Request[*api.RangeResponse](n, allKeys(api.Space_KEYS)).GetKvs() {
 		list = append(list, fmt.Sprintf("key %q", kv.GetKey()))
 	}
-	for _, l := range frontendtest.Ask[*api.ListLocksResponse](n, &api.ListLocksRequest{}).GetLocks() {
+	for _, l := range frontendtest.Request[*api.ListLocksResponse](n, &api.ListLocksRequest{}).GetLocks() {
 		list = append(list, fmt.Sprintf("lock %s with %d holders and %d waiters", l.GetName(), len(l.GetHolders()), l.GetWaiterCount()))
 	}
 	return list
@@ -150,7 +150,7 @@ func TestRequestOfDisconnectingClientLeavesNothing(t *testing.T) {
 
 // changeGrant adds or removes a grant. Unlike [frontendtest.Node.Grant], it keeps the identity's logins valid.
 func changeGrant(n *frontendtest.Node, g *api.RightsGrant, remove bool) {
-	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{
+	frontendtest.Request[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{
 		Changes: []*api.RightsChange{{Item: &api.RightsItem{Item: &api.RightsItem_Grant{Grant: g}}, Remove: remove}},
 	})
 }
@@ -158,7 +158,7 @@ func changeGrant(n *frontendtest.Node, g *api.RightsGrant, remove bool) {
 func TestDeniedRequestLeavesNothing(t *testing.T) {
 	eachLockRequest(t, func(t *testing.T, r lockRequest, p protocol) {
 		n := frontendtest.Start(t, p.frontend)
-		n.EnableRights()
+		n.EnableAuth()
 		n.Grant("team", "admin", "")
 		c, _ := p.connectClient(t, n.ClientAddress())
 		requireNoError(t, "login", c.login("team", frontendtest.Password))
@@ -178,7 +178,7 @@ func TestDeniedRequestLeavesNothing(t *testing.T) {
 func TestEtcdRequestThatMayNotReadQueueLeavesNothing(t *testing.T) {
 	p := protocolNamed("etcd")
 	n := frontendtest.Start(t, p.frontend)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("team", "client", "under team")
 	c, _ := p.connectClient(t, n.ClientAddress())
 	requireNoError(t, "login", c.login("team", frontendtest.Password))

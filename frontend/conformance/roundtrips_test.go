@@ -178,7 +178,7 @@ func TestLaggingFollowerSeesAcknowledgedWritesWithAuthentication(t *testing.T) {
 	connect := func(t *testing.T, p protocol) (atLeader, atFollower client) {
 		t.Parallel()
 		nodes := startDistantCluster(t, p)
-		nodes.leader.EnableRights()
+		nodes.leader.EnableAuth()
 		atLeader, _ = p.connectClient(t, nodes.leader.ClientAddress())
 		requireNoError(t, "login", atLeader.login("admin", frontendtest.Password))
 		atFollower, wire := p.connectClient(t, nodes.follower.ClientAddress())

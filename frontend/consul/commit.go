@@ -97,7 +97,7 @@ func (p *txnPlan) comparisons(k *plannedKey) []*api.Compare {
 	}
 	list := []*api.Compare{frontend.Unchanged(name, k.before.revision)}
 	if k.holderSession != 0 {
-		list = append(list, frontend.Holds(name, k.before.holder.GetToken()))
+		list = append(list, frontend.TokenIsCurrent(name, k.before.holder.GetToken()))
 	}
 	return list
 }

@@ -105,7 +105,7 @@ func TestKeyIndexStaysStableAfterLockIsLost(t *testing.T) {
 		lost, list := c.keyIndex("k"), c.expectResponse("GET kv/?recurse", "", "200 ")
 		c.expectResponse("GET kv/k?index="+before, "", `null,"CreateIndex"`) // This query returns without blocking.
 		lock := func() *api.KeyValue {
-			return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{
+			return frontend.FirstRecord(frontendtest.Request[*api.RangeResponse](n, &api.RangeRequest{
 				Space: api.Space_LOCKS, Key: []byte("consul/k"),
 			}))
 		}
@@ -116,7 +116,7 @@ func TestKeyIndexStaysStableAfterLockIsLost(t *testing.T) {
 		poll.Eventually(t, "the removal of the lock's record", func() bool {
 			i++
 			c.expectResponse("PUT kv/other", strings.Repeat("x", 20_000+i), "200 true")
-			frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revisionOf(n)})
+			frontendtest.Request[*api.CompactResponse](n, &api.CompactRequest{Revision: revisionOf(n)})
 			return lock() == nil
 		})
 		if index := c.keyIndex("k"); index != lost {
@@ -131,7 +131,7 @@ func TestKeyStoredByVersion1_0CanBeReadUpdatedAndLocked(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		n, c := startNode(t)
-		frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
+		frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{
 			Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)},
 		})
 		c.expectResponse("GET kv/k", "", `"LockIndex":9,"Key":"k","Flags":3,"Value":"b2xk","CreateIndex"`)
@@ -220,7 +220,7 @@ func TestTreeDeleteRacingWithAcquireLeavesNoOrphanedLock(t *testing.T) {
 func TestOverQuotaAcquireDoesNotUndoConcurrentAcquireBySameSession(t *testing.T) {
 	t.Parallel()
 	n, c := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	c.token = n.Token("admin")
 	n.Limit("consul/", &api.RightsAmounts{KeyBytes: 2000})
 	s := c.createSession("")
@@ -267,7 +267,7 @@ func TestReleaseSucceedsWhenStorageQuotaIsExhausted(t *testing.T) {
 func TestOnlyHolderUnlocksKeyAndOnlyHolderOrAdminDeletesIt(t *testing.T) {
 	t.Parallel()
 	n, ann := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under consul/a")
 	n.Grant("bob", "client", "under consul/a")
 	n.Grant("eve", "reader", "under consul/a")

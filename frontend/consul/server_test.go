@@ -291,8 +291,8 @@ func TestBlockingQueriesWaitForChangeAndUnrenewedSessionExpires(t *testing.T) {
 		after("kv/a/k?", func() { c.expectResponse("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
 
 		// A blocking query returns at once if its index is not in the history.
-		revision := frontendtest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
-		frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
+		revision := frontendtest.Request[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
+		frontendtest.Request[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
 		for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {
 			c.expectResponse("GET "+read, "", "a/k")
 		}
@@ -335,7 +335,7 @@ func TestRequestsNeedValidTokenAndPermissionWhenAuthIsOn(t *testing.T) {
 	n, stranger := startNode(t)
 	stranger.token = "b1gs33cr3t-of-the-old-consul"
 	stranger.expectResponse("PUT kv/b/k", "", "200 true")
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under consul/a")
 	n.Grant("bob", "client", "under consul/a")
 	ann, bob, admin := stranger, stranger, stranger

@@ -12,7 +12,7 @@ import (
 func TestDestroyAndDeleteEndWaitForHolderThatLostItsLock(t *testing.T) {
 	t.Parallel()
 	n, admin := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under consul")
 	ann := admin
 	ann.token, admin.token = n.Token("ann"), n.Token("admin")
@@ -23,12 +23,12 @@ func TestDestroyAndDeleteEndWaitForHolderThatLostItsLock(t *testing.T) {
 				lost := ann.createSession(`{"TTL":"1h","LockDelay":"0s","Behavior":"` + behavior + `"}`)
 				next := ann.createSession(`{"TTL":"1h","LockDelay":"0s"}`)
 				ann.expectResponse("PUT kv/k?acquire="+lost, "", "200 true")
-				h := frontendtest.Ask[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: "consul/k"}).GetLock().GetHolders()[0]
+				h := frontendtest.Request[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: "consul/k"}).GetLock().GetHolders()[0]
 				if loss == "break" {
-					frontendtest.Ask[*api.BreakLockResponse](n,
+					frontendtest.Request[*api.BreakLockResponse](n,
 						&api.BreakLockRequest{Name: "consul/k", Token: h.GetToken(), Reason: "a test"})
 				} else {
-					frontendtest.Ask[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
+					frontendtest.Request[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
 				}
 				ann.expectResponse("PUT kv/k?acquire="+next, "", "200 false")
 				c.expectResponse(strings.Replace(request, "ID", lost, 1), "", "200 true")

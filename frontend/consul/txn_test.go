@@ -32,12 +32,12 @@ func setOp(key, value string) operation {
 }
 
 func revisionOf(n *frontendtest.Node) uint64 {
-	return frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte("any")}).GetRevision()
+	return frontendtest.Request[*api.RangeResponse](n, &api.RangeRequest{Key: []byte("any")}).GetRevision()
 }
 
 // holderOf returns the holder of a key's native lock, or nil.
 func holderOf(n *frontendtest.Node, key string) *api.LockHolder {
-	r := frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte(keyPrefix + key)})
+	r := frontendtest.Request[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte(keyPrefix + key)})
 	for _, lock := range r.GetKvs() {
 		return newKVEntry(0, nil, lock).holder
 	}

@@ -37,7 +37,7 @@ func (a *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 		return nil, err
 	}
 	at := a.local.NodeStatus()
-	return &pb.AuthStatusResponse{Header: a.header(at.Revision), Enabled: on, AuthRevision: 1 + at.Rights}, nil
+	return &pb.AuthStatusResponse{Header: a.header(at.Revision), Enabled: on, AuthRevision: 1 + at.PermissionChanges}, nil
 }
 
 // AuthEnable enables authentication. As with etcd, the user root must exist and have the role root.

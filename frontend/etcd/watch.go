@@ -101,7 +101,7 @@ func (s *watchStream) serve(ctx context.Context) error {
 				s.sequencer.LimitMemory(s.reservation.SpareMemory())
 				s.sequencer.LimitBuffer(s.reservation.MaxBufferedBytes())
 			}
-			if err := s.executeStep(ctx, s.sequencer.Hear(updates, s.local.NodeStatus().Revision)); err != nil {
+			if err := s.executeStep(ctx, s.sequencer.HandleUpdates(updates, s.local.NodeStatus().Revision)); err != nil {
 				return err
 			}
 		}
@@ -112,7 +112,7 @@ func (s *watchStream) serve(ctx context.Context) error {
 		}
 		select {
 		case r := <-requests:
-			if err := s.executeStep(ctx, s.sequencer.Ask(r, s.local.NodeStatus().Revision)); err != nil {
+			if err := s.executeStep(ctx, s.sequencer.HandleRequest(r, s.local.NodeStatus().Revision)); err != nil {
 				return err
 			}
 		case <-more:
@@ -129,12 +129,12 @@ func failoverError(e *api.Error) error {
 
 // executeStep sends a step's requests to the cell and its responses to the client.
 func (s *watchStream) executeStep(ctx context.Context, step watching.Step) error {
-	if n := s.sequencer.Held() - s.reservedBytes; n > 0 {
+	if n := s.sequencer.BufferedBytes() - s.reservedBytes; n > 0 {
 		s.reservation.Add(ctx, n)
 	} else {
 		s.reservation.Read(-n)
 	}
-	s.reservedBytes = s.sequencer.Held()
+	s.reservedBytes = s.sequencer.BufferedBytes()
 	for _, number := range step.Stop {
 		err := s.cellStream.Send(ctx, &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: number}}})
 		if err != nil {
@@ -152,7 +152,7 @@ func (s *watchStream) executeStep(ctx context.Context, step watching.Step) error
 	if step.Confirm {
 		s.cellStream.RequestProgress()
 	}
-	for _, r := range step.Tell {
+	for _, r := range step.Responses {
 		r.Header = s.header(uint64(r.GetHeader().GetRevision()))
 		if err := s.client.Send(r); err != nil {
 			return err

@@ -79,11 +79,11 @@ func newDesk(t *testing.T, seed uint64) *desk {
 	return d
 }
 
-// Room implements [watch.Sink].
-func (d *desk) Room(bytes int) bool { return d.bytes == 0 || d.bytes+bytes <= 1<<20 }
+// CanQueue implements [watch.Sink].
+func (d *desk) CanQueue(bytes int) bool { return d.bytes == 0 || d.bytes+bytes <= 1<<20 }
 
-// Tell implements [watch.Sink]. What comes between the parts of a revision would have to be kept.
-func (d *desk) Tell(id uint64, r *api.WatchResponse) {
+// Push implements [watch.Sink]. What comes between the parts of a revision would have to be kept.
+func (d *desk) Push(id uint64, r *api.WatchResponse) {
 	if n := len(r.GetEvents()); n > 0 {
 		if d.part != 0 && d.part != id {
 			d.t.Errorf("events of watch %d were sent between the fragments of a revision for watch %d", id, d.part)
@@ -205,14 +205,14 @@ func (d *desk) turn() {
 				heard = append(heard, convertUpdate(r, d.store.Compacted(), (*api.Error).GetMessage))
 			}
 			d.said = d.said[n:]
-			d.carryOut(d.watching.Hear(heard, now))
+			d.carryOut(d.watching.HandleUpdates(heard, now))
 			d.set.CatchUp()
 		}
 	case 2:
 		if len(d.sent) == 0 && len(d.asked) > 0 && !d.watching.Busy() {
 			q := d.asked[0]
 			d.asked = d.asked[1:]
-			d.carryOut(d.watching.Ask(q, now))
+			d.carryOut(d.watching.HandleRequest(q, now))
 		}
 	case 3:
 		d.hub.Sweep(time.Duration(now) * time.Second)
@@ -230,11 +230,11 @@ func (d *desk) carryOut(step watching.Step) {
 		if r, e := d.set.Start(s.Number, convertWatchRequest(s.Request)); e != nil {
 			d.End(s.Number, e)
 		} else {
-			d.Tell(s.Number, r)
+			d.Push(s.Number, r)
 		}
 	}
 	if step.Confirm {
 		d.set.Confirm()
 	}
-	d.sent = append(d.sent, step.Tell...)
+	d.sent = append(d.sent, step.Responses...)
 }

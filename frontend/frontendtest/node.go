@@ -51,8 +51,8 @@ func ClusterOf(t testing.TB, configs []coordinator.Config) (nodes []*Node) {
 	return nodes
 }
 
-// Ask sends a request as the administrator, and fails the test if it is refused.
-func Ask[A any](n *Node, request proto.Message) A {
+// Request sends a request as the administrator, and fails the test if it is refused.
+func Request[A any](n *Node, request proto.Message) A {
 	n.t.Helper()
 	answer, e := frontend.DoIdempotent[A](context.Background(), n.admin, request)
 	if e != nil {
@@ -70,7 +70,7 @@ func (n *Node) IsLeader() bool {
 // Keys returns the cell's keys with a prefix.
 func (n *Node) Keys(prefix string) []*api.KeyValue {
 	n.t.Helper()
-	return Ask[*api.RangeResponse](n, &api.RangeRequest{
+	return Request[*api.RangeResponse](n, &api.RangeRequest{
 		Key: []byte(prefix), RangeEnd: []byte(frontend.PrefixEnd(prefix)), KeysOnly: true,
 	}).GetKvs()
 }
@@ -78,19 +78,19 @@ func (n *Node) Keys(prefix string) []*api.KeyValue {
 // Value returns the value of a key.
 func (n *Node) Value(key string) string {
 	n.t.Helper()
-	return string(frontend.FirstRecord(Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(key)})).GetValue())
+	return string(frontend.FirstRecord(Request[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(key)})).GetValue())
 }
 
 // Sessions returns the cell's sessions.
 func (n *Node) Sessions() []*api.SessionInfo {
 	n.t.Helper()
-	return Ask[*api.ListSessionsResponse](n, &api.ListSessionsRequest{}).GetSessions()
+	return Request[*api.ListSessionsResponse](n, &api.ListSessionsRequest{}).GetSessions()
 }
 
 // Audited returns the events of an action, each as "IDENTITY NAME".
 func (n *Node) Audited(action string) (list []string) {
 	n.t.Helper()
-	for _, e := range Ask[*api.AuditResponse](n, &api.AuditRequest{}).GetEvents() {
+	for _, e := range Request[*api.AuditResponse](n, &api.AuditRequest{}).GetEvents() {
 		if e.GetAction() == action && e.GetAddress() != "" {
 			list = append(list, e.GetIdentity()+" "+e.GetName())
 		}
@@ -128,8 +128,8 @@ func grant(identity, role, names string) []*api.RightsItem {
 	}
 }
 
-// EnableRights makes the administrator and switches rights on. It needs a real socket, so it fails in virtual time.
-func (n *Node) EnableRights() {
+// EnableAuth creates the administrator and enables authentication. It needs a real socket, so it fails in virtual time.
+func (n *Node) EnableAuth() {
 	n.t.Helper()
 	body, err := protojson.Marshal(changes(append(grant("admin", "admin", ""), &api.RightsItem{
 		Item: &api.RightsItem_Mode{Mode: api.RightsMode_RIGHTS_ON},
@@ -156,26 +156,26 @@ func (n *Node) EnableRights() {
 // Grant gives an identity [Password], and a role for names such as "under redis".
 func (n *Node) Grant(identity, role, names string) {
 	n.t.Helper()
-	Ask[*api.ChangeRightsResponse](n, changes(grant(identity, role, names)...))
+	Request[*api.ChangeRightsResponse](n, changes(grant(identity, role, names)...))
 }
 
 // Limit sets a quota.
 func (n *Node) Limit(path string, limits *api.RightsAmounts) {
 	n.t.Helper()
-	Ask[*api.ChangeRightsResponse](n,
+	Request[*api.ChangeRightsResponse](n,
 		changes(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Limits: limits}}}))
 }
 
 // Token returns an access token of an identity that has [Password].
 func (n *Node) Token(identity string) string {
 	n.t.Helper()
-	return Ask[*api.LoginResponse](n, &api.LoginRequest{Identity: identity, Password: Password}).GetToken()
+	return Request[*api.LoginResponse](n, &api.LoginRequest{Identity: identity, Password: Password}).GetToken()
 }
 
 // Logins returns how many access tokens an identity has from logins.
 func (n *Node) Logins(identity string) int {
 	n.t.Helper()
-	return len(Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{
+	return len(Request[*api.ListRightsResponse](n, &api.ListRightsRequest{
 		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: identity,
 	}).GetItems())
 }
@@ -185,7 +185,7 @@ func (n *Node) Fill() {
 	n.t.Helper()
 	const quota = 1 << 20
 	for _, key := range []string{"filler/1", "filler/2"} {
-		Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(key, make([]byte, quota), 0)}})
+		Request[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(key, make([]byte, quota), 0)}})
 	}
-	Ask[*api.ConfigureResponse](n, &api.ConfigureRequest{QuotaBytes: quota})
+	Request[*api.ConfigureResponse](n, &api.ConfigureRequest{QuotaBytes: quota})
 }

@@ -104,7 +104,7 @@ func (f *server) respond(ctx context.Context, w http.ResponseWriter, g *cellRequ
 	defer reading.End()
 	switch resp, e := f.execute(ctx, g); {
 	case e == nil:
-		coordinator.WithText.Answer(w, resp)
+		coordinator.WithText.Respond(w, resp)
 	case g.missingIsOK && isNotFound(e):
 		coordinator.WriteHTTPError(okWriter{w}, e)
 	default:

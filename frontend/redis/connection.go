@@ -81,10 +81,10 @@ func (c *connection) flush() error {
 	return c.replies.add(replies)
 }
 
-// awaitReplyRoom reports whether the next command may run. If the client does not read its replies, that command gets an error and
+// awaitReplySpace reports whether the next command may run. If the client does not read its replies, that command gets an error and
 // the connection closes.
-func (c *connection) awaitReplyRoom() bool {
-	if c.replies.awaitRoom() {
+func (c *connection) awaitReplySpace() bool {
+	if c.replies.awaitSpace() {
 		return true
 	}
 	c.sendReply(resp.Errorf("too many unread replies, so this command and all later ones were not executed: use shorter pipelines"))
@@ -211,7 +211,7 @@ func (c *connection) dispatch(words []string) {
 		s.run = c.bindCommand(spec, words[1:])
 	default:
 		c.runPipeline()
-		if !c.closing && c.awaitReplyRoom() {
+		if !c.closing && c.awaitReplySpace() {
 			c.runOnConnection(spec, words[1:])
 		}
 		return
@@ -235,7 +235,7 @@ func (c *connection) runOnConnection(spec commandSpec, args []string) {
 
 // commandContext returns the context for one command or batch, and marks the connection as active.
 func (c *connection) commandContext() (context.Context, context.CancelFunc) {
-	c.conn.Asked(time.Now())
+	c.conn.RecordRequest(time.Now())
 	return context.WithTimeout(c.server.lifecycle.Aborted(), commandTimeout)
 }
 

@@ -123,10 +123,10 @@ func TestDELKeepsSessionOfNativeClientThatOwnedTheKey(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		n := startNode(t)
-		s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		s := frontendtest.Request[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 			Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
 		}).GetSession()
-		frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
+		frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
 		// The connection closes only after its remaining work is done.
 		dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed")
 		if len(n.Sessions()) != 1 {
@@ -208,7 +208,7 @@ func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 	const secret = `"` + frontendtest.Password + `"`
 	early := dialRedis(t, n)
 	early.Expect("AUTH ann "+secret+" → +OK", "SET b/free 1 → +OK")
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under redis/a")
 	n.Grant("default", "client", "under redis")
 	early.Expect("SET a/lock ann NX EX 60 → +OK", "TTL a/lock → :60", "GET b/free → -NOPERM…",
@@ -229,7 +229,7 @@ func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 		all.Go(func() { c.Expect("AUTH pool " + secret + " → +OK") })
 	}
 	all.Wait()
-	logins := frontendtest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{
+	logins := frontendtest.Request[*api.ListRightsResponse](n, &api.ListRightsRequest{
 		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool",
 	}).GetItems()
 	if len(logins) != 1 {
@@ -238,7 +238,9 @@ func TestCommandsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 
 	// A connection outlives its login.
 	c.Expect("AUTH pool " + secret + " → +OK")
-	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: logins[0], Remove: true}}})
+	frontendtest.Request[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{
+		Changes: []*api.RightsChange{{Item: logins[0], Remove: true}},
+	})
 	n.Limit("pool", &api.RightsAmounts{Sessions: 1})
 	for range 5 {
 		c.Expect("SET q 1 NX EX 60 → +OK", "SET r 1 NX EX 60 → -ERR…", "DEL q r → :1")

@@ -32,7 +32,7 @@ type pipelinedCommand struct {
 func (c *connection) runPipeline() {
 	steps := c.pipeline
 	c.pipeline = nil
-	for size := len(steps); len(steps) > 0 && !c.closing && c.awaitReplyRoom(); {
+	for size := len(steps); len(steps) > 0 && !c.closing && c.awaitReplySpace(); {
 		replied, applied := c.runBatch(steps[:min(size, len(steps))])
 		steps, size = steps[replied:], 1
 		if applied {

@@ -37,7 +37,7 @@ func expectPipeline(t *testing.T, c *frontendtest.Redis, lines ...string) {
 }
 
 func currentRevision(n *frontendtest.Node) uint64 {
-	return frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(keyPrefix)}).GetRevision()
+	return frontendtest.Request[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(keyPrefix)}).GetRevision()
 }
 
 func TestPipelinedCommandsAreBatchedIntoFewCommits(t *testing.T) {
@@ -82,7 +82,7 @@ func TestPipelinedCommandsRunInOrder(t *testing.T) {
 func TestFailingCommandDoesNotFailRestOfPipeline(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under redis/a")
 	n.Limit("ann", &api.RightsAmounts{Sessions: 2})
 	expectPipeline(t, dialRedis(t, n),

@@ -107,8 +107,8 @@ func (q *replyQueue) isFull() bool {
 	return q.bytes >= maxUnreadBytes || (q.bytes >= minUnreadBytes && q.nodeBytes.Load() >= maxUnreadBytesOfNode)
 }
 
-// awaitRoom waits while the queue is full. It returns false if the client does not read.
-func (q *replyQueue) awaitRoom() bool {
+// awaitSpace waits while the queue is full. It returns false if the client does not read.
+func (q *replyQueue) awaitSpace() bool {
 	for q.isFull() {
 		select {
 		case <-q.progress:

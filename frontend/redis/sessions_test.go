@@ -16,10 +16,10 @@ func TestHeldLocksCanBeRenewedAndReleasedWhenStorageIsFull(t *testing.T) {
 		n := startNode(t)
 		c := dialRedis(t, n)
 		c.Expect("SET lock me NX EX 600 → +OK", "SET short me EX 600 → +OK", "ZADD permits 1 a 2 b → :2", "EXPIRE permits 600 → :1")
-		foreign := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		foreign := frontendtest.Request[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 			Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
 		}).GetSession()
-		frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/foreign", []byte("v"), foreign)}})
+		frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/foreign", []byte("v"), foreign)}})
 		n.Fill()
 		c.Expect(
 			"EXPIRE lock 3000000 → :1", "TTL lock → :3000000", "SET lock me XX EX 900 → +OK", "TTL lock → :900",
@@ -36,7 +36,7 @@ func TestHeldLocksCanBeRenewedAndReleasedWhenStorageIsFull(t *testing.T) {
 func TestHeldLockCanBeRenewedAndReleasedAtSessionQuota(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under redis")
 	n.Limit("ann", &api.RightsAmounts{Sessions: 1})
 	dialRedis(t, n).Expect("AUTH "+n.Token("ann")+" → +OK", "SET lock me NX EX 60 → +OK", "SET other me NX EX 60 → -ERR…",

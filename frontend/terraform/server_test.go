@@ -135,10 +135,10 @@ func TestLockHeldThroughConchAPIBlocksTerraformLockAndWrite(t *testing.T) {
 	t.Parallel()
 	testnet.Run(t, func(t *testing.T) {
 		n, c := startNode(t)
-		s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		s := frontendtest.Request[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
 			Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
 		}).GetSession()
-		frontendtest.Ask[*api.AcquireResponse](n, &api.AcquireRequest{
+		frontendtest.Request[*api.AcquireResponse](n, &api.AcquireRequest{
 			Session:  s,
 			Sequence: 1,
 			Items:    []*api.ClaimItem{{Name: "terraform/a/prod"}},
@@ -220,12 +220,12 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 	}
 
 	// An interrupted write leaves the old state, and the next write removes the parts that a dead node has left behind.
-	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(parts+"dead/000", []byte("x"), 0)}})
-	n.EnableRights()
+	frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(parts+"dead/000", []byte("x"), 0)}})
+	n.EnableAuth()
 	c = c.withCredentials("admin", frontendtest.Password)
 	n.Limit("terraform/", &api.RightsAmounts{KeyBytes: 7 * chunkBytes / 2})
 	poll.Eventually(t, "the quota to count the stored state", func() bool {
-		quotas := frontendtest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}).GetItems()
+		quotas := frontendtest.Request[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}).GetItems()
 		return slices.ContainsFunc(quotas, func(q *api.RightsItem) bool { return q.GetQuota().GetUsed().GetKeyBytes() > 2*chunkBytes })
 	})
 	c.expectResponse("POST", largeState(3, 2), 507, "LIMIT_REACHED")
@@ -239,7 +239,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 	last := string(keys[2].GetKey())
 	value := []byte(n.Value(last))
 	value[len(value)-5]++ // Corrupt the checksum.
-	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(last, value, 0)}})
+	frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(last, value, 0)}})
 	if _, _, err := c.sendRequest("GET", ""); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("reading a corrupt state returned the error %v, want %v", err, io.ErrUnexpectedEOF)
 	}
@@ -252,7 +252,7 @@ func TestLargeStatesAreReplacedAtomically(t *testing.T) {
 func TestRequestsNeedCredentialsAndPermissionWhenAuthIsOn(t *testing.T) {
 	t.Parallel()
 	n, stranger := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under terraform/a")
 	n.Grant("bob", "client", "under terraform/a")
 	n.Grant("eve", "client", "under terraform/e")
@@ -304,11 +304,13 @@ func TestUnlockEndsWaitForRunThatLostItsLock(t *testing.T) {
 		for _, unlock := range []string{lockInfoJSON("lost"), "", `{"ID":"lost"}`} {
 			for _, endsSession := range []bool{false, true} {
 				c.expectResponse("LOCK", lockInfoJSON("lost"), 200, "")
-				h := frontendtest.Ask[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: name}).GetLock().GetHolders()[0]
+				h := frontendtest.Request[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: name}).GetLock().GetHolders()[0]
 				if endsSession {
-					frontendtest.Ask[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
+					frontendtest.Request[*api.EndSessionResponse](n, &api.EndSessionRequest{Session: h.GetSession(), Reason: "a test"})
 				} else {
-					frontendtest.Ask[*api.BreakLockResponse](n, &api.BreakLockRequest{Name: name, Token: h.GetToken(), Reason: "a test"})
+					frontendtest.Request[*api.BreakLockResponse](n, &api.BreakLockRequest{
+						Name: name, Token: h.GetToken(), Reason: "a test",
+					})
 				}
 				c.expectResponse("LOCK", lockInfoJSON("next"), 423, `"ID":"lost"`)
 				c.expectResponse("LOCK", lockInfoJSON("lost"), 423, "this holder has lost the lock")

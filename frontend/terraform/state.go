@@ -135,7 +135,7 @@ func (c *stateRequest) writeState(ctx context.Context, token uint64, state []byt
 	if e != nil {
 		return e
 	}
-	q := &api.TxnRequest{Compares: []*api.Compare{frontend.Holds(c.key, token), frontend.Unchanged(c.key, old.GetModRevision())}}
+	q := &api.TxnRequest{Compares: []*api.Compare{frontend.TokenIsCurrent(c.key, token), frontend.Unchanged(c.key, old.GetModRevision())}}
 	value := state
 	if len(state) > chunkBytes {
 		m, e := c.putChunks(ctx, state)
@@ -228,7 +228,7 @@ func (c *stateRequest) deleteUnusedChunks(ctx context.Context) (*api.KeyValue, *
 // because the audit log records range deletions.
 func (c *stateRequest) deleteState(ctx context.Context, token uint64) *api.Error {
 	r, e := frontend.Do[*api.TxnResponse](ctx, c.Client, &api.TxnRequest{
-		Compares: []*api.Compare{frontend.Holds(c.key, token)},
+		Compares: []*api.Compare{frontend.TokenIsCurrent(c.key, token)},
 		Success:  []*api.Op{frontend.Delete(c.key, c.key+"\x00")},
 	})
 	if !r.GetSucceeded() {

@@ -16,8 +16,8 @@ func TestUnlockWithoutIDFreesNoRunForAnHourAfterAForceUnlock(t *testing.T) {
 		"without an ID": func(_ *frontendtest.Node, c client) { c.expectResponse("UNLOCK", "", 200, "") },
 		"with an ID":    func(_ *frontendtest.Node, c client) { c.expectResponse("UNLOCK", `{"ID":"crashed"}`, 200, "") },
 		"by an operator": func(n *frontendtest.Node, _ client) {
-			h := frontendtest.Ask[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: name}).GetLock().GetHolders()[0]
-			frontendtest.Ask[*api.BreakLockResponse](n, &api.BreakLockRequest{Name: name, ForceToken: h.GetToken(), Reason: "a test"})
+			h := frontendtest.Request[*api.ShowLockResponse](n, &api.ShowLockRequest{Name: name}).GetLock().GetHolders()[0]
+			frontendtest.Request[*api.BreakLockResponse](n, &api.BreakLockRequest{Name: name, ForceToken: h.GetToken(), Reason: "a test"})
 		},
 	} {
 		t.Run(how, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestUnlockWithoutIDFreesNoRunForAnHourAfterAForceUnlock(t *testing.T) {
 func TestSecondUnlockWithoutIDFreesNoRunOfTheSameIdentity(t *testing.T) {
 	t.Parallel()
 	n, stranger := startNode(t)
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ci", "client", "under terraform/a")
 	c := stranger.withCredentials("ci", frontendtest.Password)
 	c.expectResponse("LOCK", lockInfoJSON("crashed"), 200, "")

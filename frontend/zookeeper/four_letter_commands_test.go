@@ -23,7 +23,7 @@ func TestConfigZnodeListsClientAddressesOnlyIfEnabled(t *testing.T) {
 		} else if conf := sendFourLetterCommand(t, nodes[0], "conf"); strings.Contains(conf, ";") {
 			t.Errorf("conf returned %q for a new cell, want no client address", conf)
 		}
-		frontendtest.Ask[*api.ConfigureResponse](nodes[0], &api.ConfigureRequest{ZookeeperAddresses: "on"})
+		frontendtest.Request[*api.ConfigureResponse](nodes[0], &api.ConfigureRequest{ZookeeperAddresses: "on"})
 		p.receiveMessage()
 		if len(p.events) != 1 || p.events[0] != "set "+znode.Config {
 			t.Errorf("enabling the client addresses caused the watch events %q, want only \"set %s\"", p.events, znode.Config)

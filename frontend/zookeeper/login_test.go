@@ -55,7 +55,7 @@ func TestRequestsNeedLoginAndPermissionWhenAuthIsOn(t *testing.T) {
 	n := startNode(t)
 	early := openSession(t, n)
 	early.mustSucceed(createOp("/team", 0), createOp("/other", 0), createOp("/team/early", tree.Ephemeral))
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "under zk/team")
 	n.Grant("ann", "client", "exactly zk//team")
 	ann := authOp("ann:" + frontendtest.Password)

@@ -55,7 +55,7 @@ func TestSessionResumesOnAnotherNodeUntilClosed(t *testing.T) {
 		}
 
 		p := openSession(t, nodes[2])
-		frontendtest.Ask[*api.EndSessionResponse](nodes[0], &api.EndSessionRequest{Session: p.session})
+		frontendtest.Request[*api.EndSessionResponse](nodes[0], &api.EndSessionRequest{Session: p.session})
 		p.readUntilClosed()
 	})
 }
@@ -98,7 +98,7 @@ func TestSessionTimeoutIsClampedAndKeptOnResume(t *testing.T) {
 			t.Errorf("the resumed session has a timeout of %d ms, want its original 50000", again.timeoutMillis)
 		}
 		password := []byte("sixteen  letters")
-		old := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
+		old := frontendtest.Request[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
 		again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password})
 		if again.timeoutMillis != 50_000 {
 			t.Errorf("a session that was opened through the native API resumes with a timeout of %d ms, want 50000", again.timeoutMillis)

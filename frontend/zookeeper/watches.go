@@ -80,7 +80,7 @@ func (ws *connWatches) ready() <-chan struct{} {
 // updateEpoch reads the current permission epoch. It must precede the request that checks a permission.
 func (ws *connWatches) updateEpoch() {
 	at := ws.conn.local.NodeStatus()
-	ws.permissionEpoch = at.Rights + at.Restrictions + ws.identityChanges
+	ws.permissionEpoch = at.PermissionChanges + at.Restrictions + ws.identityChanges
 }
 
 // subscribe starts collecting changes for watches that may be added.

@@ -103,7 +103,7 @@ func TestSetWatchesAfterReconnectReportsMissedChanges(t *testing.T) {
 		w.expectEvents("created /later", "children /same", "set /same", "set /set", "created /new/a")
 
 		// Without the history, a watch of children may have missed something.
-		frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: w.zxid})
+		frontendtest.Request[*api.CompactResponse](n, &api.CompactRequest{Revision: w.zxid})
 		w = sendConnect(t, n, w.connectRequest)
 		w.mustSucceed([]any{opSetWatches, seen, []string{"/members"}, []string{}, []string{"/members"}})
 		w.expectEvents("children /members")
@@ -252,7 +252,7 @@ func TestWatchDeliversEventsOnlyWhileClientHasReadPermission(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	openSession(t, n).mustSucceed(createOp("/team", 0), createOp("/team/a", 0))
-	n.EnableRights()
+	n.EnableAuth()
 	n.Grant("ann", "client", "exactly zk//team")
 	admin, ann := openSession(t, n), openSession(t, n)
 	admin.mustSucceed(authOp("admin:" + frontendtest.Password))
@@ -263,13 +263,13 @@ func TestWatchDeliversEventsOnlyWhileClientHasReadPermission(t *testing.T) {
 	ann.expectEvents("set /team") // the rejected watch fires once, and is not set
 
 	grant := &api.RightsItem{Item: &api.RightsItem_Grant{Grant: &api.RightsGrant{Identity: "ann", Role: "client", Names: "under zk/team"}}}
-	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant}}})
+	frontendtest.Request[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant}}})
 	ann.mustSucceed([]any{opAddWatch, "/team", 1})
 	n.Grant("bob", "client", "under zk/other")
 	admin.mustSucceed(createOp("/team/c", 0))
 	ann.expectEvents("created /team/c")
 
-	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant, Remove: true}}})
+	frontendtest.Request[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant, Remove: true}}})
 	admin.mustSucceed(createOp("/team/secret", 0))
 	if said := ann.readUntilClosed(); strings.Contains(said, "secret") {
 		t.Errorf("a client that lost its permission received %q, want nothing about /team/secret", said)

@@ -83,7 +83,7 @@ func TestZnodeOperationsReturnExpectedStatsAndErrorCodes(t *testing.T) {
 		if all := p.mustSucceed([]any{opGetAllChildrenNumber, "/"}).Int(); all != 6 {
 			t.Errorf("getAllChildrenNumber of the root returned %d, want 6", all)
 		}
-		frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
+		frontendtest.Request[*api.TxnResponse](n, &api.TxnRequest{
 			Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}},
 		})
 		if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" {

@@ -33,8 +33,8 @@ type Evidence struct {
 	Down []string
 }
 
-// StopJudgement is a [StopCheck], and what further evidence could change it.
-type StopJudgement struct {
+// StopAssessment is a [StopCheck], and what further evidence could change it.
+type StopAssessment struct {
 	StopCheck
 	// Proven is set if the node can be stopped, whatever the nodes without a view would report.
 	Proven bool
@@ -54,11 +54,11 @@ type cellVerdict struct {
 
 // Stop returns the effect of stopping a node. One view can show that a cell keeps its quorum, but only all views together can
 // show that a cell has lost it: a node that is cut off sees no quorum either.
-func (e Evidence) Stop(node string) StopJudgement {
+func (e Evidence) Stop(node string) StopAssessment {
 	newest := slices.MaxFunc(e.Views, compareViews)
-	j := StopJudgement{StopCheck: StopCheck{Reachable: e.responded(node), Member: newest.member(node) != nil}}
+	j := StopAssessment{StopCheck: StopCheck{Reachable: e.responded(node), Member: newest.member(node) != nil}}
 	for _, c := range newest.Cells {
-		v := e.judgeCell(newest, c, node)
+		v := e.assessCell(newest, c, node)
 		j.add(c.Name, v)
 		j.Unknown = union(j.Unknown, v.unknown)
 	}
@@ -86,7 +86,7 @@ func (r *Report) Stop(node string) StopCheck {
 	for _, c := range r.Cells {
 		v := cellVerdict{noQuorum: true}
 		if c.HasQuorum() {
-			v = r.judgeCell(c, node)
+			v = r.assessCell(c, node)
 		}
 		s.add(c.Name, v)
 	}
@@ -140,8 +140,8 @@ func (e Evidence) nodesWithBacklog() (nodes []string) {
 // toleratesFailure reports whether the default cell has a quorum and enough voters to outlive a node, so that holders can fail over.
 func (r *Report) toleratesFailure() bool { return r.Cells[0].HasQuorum() && !r.Cells[0].isSmall() }
 
-// judgeCell returns the verdict for a cell of the newest view.
-func (e Evidence) judgeCell(newest *Report, c *Cell, node string) cellVerdict {
+// assessCell returns the verdict for a cell of the newest view.
+func (e Evidence) assessCell(newest *Report, c *Cell, node string) cellVerdict {
 	views := slices.DeleteFunc(slices.Clone(e.Views), func(view *Report) bool {
 		return view.Cell(c.Name) == nil || !view.Cell(c.Name).HasQuorum()
 	})
@@ -158,12 +158,12 @@ func (e Evidence) judgeCell(newest *Report, c *Cell, node string) cellVerdict {
 	if !best.Cell(c.Name).isPlacedLike(c) {
 		return cellVerdict{blocker: fmt.Sprintf("the nodes disagree about the voters of cell %s", c.Name), unsettled: true}
 	}
-	verdict := best.judgeCell(best.Cell(c.Name), node)
+	verdict := best.assessCell(best.Cell(c.Name), node)
 	for _, view := range views {
 		if byQuality(view, best) != 0 {
 			continue
 		}
-		other := view.judgeCell(view.Cell(c.Name), node)
+		other := view.assessCell(view.Cell(c.Name), node)
 		if other.blocker == "" {
 			return other
 		}
@@ -199,8 +199,8 @@ func (e Evidence) confirmNoQuorum(newest *Report, c *Cell, node string) cellVerd
 		c.Name, strings.Join(unknown, ", "))}
 }
 
-// judgeCell returns the verdict for a cell that has a quorum in this view.
-func (r *Report) judgeCell(c *Cell, node string) cellVerdict {
+// assessCell returns the verdict for a cell that has a quorum in this view.
+func (r *Report) assessCell(c *Cell, node string) cellVerdict {
 	reachable := r.responded[node]
 	others := without(c.stableVoters(), node)
 	switch {
@@ -221,7 +221,7 @@ func (r *Report) judgeCell(c *Cell, node string) cellVerdict {
 	case !r.proving:
 		return cellVerdict{}
 	}
-	return r.judgeProofs(c, others)
+	return r.checkProofs(c, others)
 }
 
 // mayVote reports whether the cell may be counting a node's vote. A node that did not respond may still be voting. So may a replica

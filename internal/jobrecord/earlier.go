@@ -9,8 +9,8 @@ import "slices"
 // maxEarlierRuns limits the replaced runs of all periods of a record.
 const maxEarlierRuns = MaxRuns
 
-// keptRuns returns the replaced runs that r keeps, oldest first. The caller must not change the list.
-func (r *Run) keptRuns() []Run {
+// retainedRuns returns the replaced runs that r keeps, oldest first. The caller must not change the list.
+func (r *Run) retainedRuns() []Run {
 	if r.earlier == nil {
 		return nil
 	}
@@ -28,27 +28,27 @@ func keepReplacedRun(last, next *Run) {
 		Host: last.Host, User: last.User, Started: last.Started, Ended: last.Ended, Exit: last.Exit,
 		Cause: last.Cause, DurationMillis: last.DurationMillis, StoppedBy: last.StoppedBy, StopReason: last.StopReason,
 	}
-	next.earlier = new(append(slices.Clone(last.keptRuns()), kept))
+	next.earlier = new(append(slices.Clone(last.retainedRuns()), kept))
 }
 
 // limitEarlierRuns drops the replaced runs of the oldest periods. The first run of a period is the last to go.
 func (r *Record) limitEarlierRuns() {
 	free := maxEarlierRuns
 	for i := range slices.Backward(r.Runs) {
-		switch kept := r.Runs[i].keptRuns(); {
+		switch kept := r.Runs[i].retainedRuns(); {
 		case free == 0:
 			r.Runs[i].earlier = nil
 		case len(kept) > free:
 			r.Runs[i].earlier = new(slices.Concat(kept[:1], kept[len(kept)-free+1:]))
 		}
-		free -= len(r.Runs[i].keptRuns())
+		free -= len(r.Runs[i].retainedRuns())
 	}
 }
 
 // EarlierRuns returns all that a record knows about the runs that a run has replaced, oldest first. A run that is known only as a
 // [Failure] has the Attempt 0.
 func EarlierRuns(run *Run) []Run {
-	runs := slices.Clone(run.keptRuns())
+	runs := slices.Clone(run.retainedRuns())
 	for _, f := range []*Failure{run.first, run.replaced} {
 		if f == nil {
 			continue
@@ -69,7 +69,7 @@ func EarlierRuns(run *Run) []Run {
 
 // storeEarlierRuns returns the JSON form of the runs that r keeps.
 func (r *Run) storeEarlierRuns() (stored []storedRun) {
-	for _, run := range r.keptRuns() {
+	for _, run := range r.retainedRuns() {
 		stored = append(stored, storedRun{Run: run, Unknown: run.unknown})
 	}
 	return stored

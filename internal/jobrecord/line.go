@@ -14,7 +14,7 @@ const MaxAwaitedJobs = 50
 // Line identifies a line of a named crontab by salted hashes of 16 bits, which are too short to confirm a guess of a secret in the line.
 type Line struct {
 	Command string `json:"command"` // of the user and the command
-	// Program is the hash of the user, the schedule and the command's program. It is empty if the line was removed without an heir.
+	// Program is the hash of the user, the schedule and the command's program. It is empty if the line was removed without a successor.
 	Program string `json:"program,omitempty"`
 	Flock   string `json:"flock,omitempty"` // of each file that the command passes to flock, separated by spaces
 	Zone    string `json:"tz"`              // no hash, but the name of the schedule's time zone

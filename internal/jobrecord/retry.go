@@ -8,9 +8,9 @@ const (
 	maxRetryBackoff = 5 * time.Minute
 )
 
-// maxRetryHandicap limits how much longer than the others the caller of a failed run waits. The handicap lets another machine take
+// maxRetryPenalty limits how much longer than the others the caller of a failed run waits. The penalty lets another machine take
 // the next attempt, because the cause of a failure is often local.
-const maxRetryHandicap = 2 * time.Second
+const maxRetryPenalty = 2 * time.Second
 
 // HasAttemptsLeft reports whether another attempt may follow a run. maxAttempts limits the runs of all callers in one period, and
 // is 0 for no limit.
@@ -38,7 +38,7 @@ func (p RetryPolicy) OwnBackoff(s Schedule, attempt int) time.Duration {
 	if !p.isShared() {
 		return backoff
 	}
-	return backoff + min(backoff/2, maxRetryHandicap)
+	return backoff + min(backoff/2, maxRetryPenalty)
 }
 
 // Remaining returns how long any caller must still wait before it repeats the last run. now is on the cluster's clock. The backoff

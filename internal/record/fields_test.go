@@ -7,13 +7,13 @@ import (
 )
 
 func TestFieldBlockRoundTripsAndInvalidBlocksAreRejected(t *testing.T) {
-	block := AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, AppendInt(nil, int64(-5)))
+	block := AppendField(AppendField(nil, PermissionFields, "abc"), GrantUntil, AppendInt(nil, int64(-5)))
 	row := AppendBlock([]byte{1}, block)
 	var text string
 	var n int64
 	read := func(f Field, v *Reader) bool {
 		switch f {
-		case RightsFields:
+		case PermissionFields:
 			text = v.Rest()
 		case GrantUntil:
 			n = v.Int()
@@ -39,7 +39,7 @@ func TestFieldBlockRoundTripsAndInvalidBlocksAreRejected(t *testing.T) {
 		want  string
 	}{
 		{nil, "left out"},
-		{AppendField(AppendField(nil, GrantUntil, "\x02"), RightsFields, "x"), "stands behind"},
+		{AppendField(AppendField(nil, GrantUntil, "\x02"), PermissionFields, "x"), "stands behind"},
 		{AppendField(nil, GrantUntil, "\x02\x02"), "1 bytes too many"},
 		{[]byte{byte(GrantUntil), 5, 1}, "5 bytes wanted"},
 		{AppendField(nil, 9999, "x"), "field 9999 is not known"},
@@ -65,7 +65,7 @@ func TestBlockLevelIsHighestFeatureLevelOfItsFields(t *testing.T) {
 		for i, block := range blocks {
 			value = AppendBlock(AppendUint(value, uint64(i)), block)
 		}
-		return AppendField(nil, RightsFields, value)
+		return AppendField(nil, PermissionFields, value)
 	}
 	for name, test := range map[string]struct {
 		block []byte
@@ -84,7 +84,7 @@ func TestBlockLevelIsHighestFeatureLevelOfItsFields(t *testing.T) {
 }
 
 func FuzzBlock(f *testing.F) {
-	valid, fields := AppendField(AppendField(nil, RightsFields, "abc"), GrantUntil, "\x02"), 0
+	valid, fields := AppendField(AppendField(nil, PermissionFields, "abc"), GrantUntil, "\x02"), 0
 	err := ReadFields(valid, func(_ Field, v *Reader) bool {
 		fields++
 		v.Rest()

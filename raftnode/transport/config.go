@@ -34,8 +34,8 @@ type Config struct {
 	// once per connection, on both sides. Nodes that are not known peers are rejected without a call.
 	VerifyPeer func(id raftnode.NodeID, address string, state tls.ConnectionState) error
 
-	// VerifyAsker, if set, implements [raftnode.Asker.Verify] for an Ask request that arrives over TLS.
-	VerifyAsker func(name string, addresses []string, state tls.ConnectionState) error
+	// VerifyRequester, if set, implements [raftnode.Requester.Verify] for a one-off request that arrives over TLS.
+	VerifyRequester func(name string, addresses []string, state tls.ConnectionState) error
 
 	// Name, if not nil, returns a node's name for log messages.
 	Name func(raftnode.NodeID) string

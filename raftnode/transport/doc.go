@@ -11,7 +11,7 @@
 //     is spread over four TCP connections; stripes.go says why.
 //   - A snapshot gets a connection of its own for the transfer.
 //
-// A node that has not bootstrapped or joined yet sends only one-off requests, each on a separate connection (Ask).
+// A node that has not bootstrapped or joined yet sends only one-off requests, each on a separate connection (Request).
 //
 // Guarantees:
 //

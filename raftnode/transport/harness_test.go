@@ -125,7 +125,7 @@ func (r *recorder) Removed(id raftnode.NodeID) bool { return id == removedNode }
 
 func (r *recorder) Expelled(by raftnode.NodeID, reason error) { r.expelled <- reason }
 
-func (r *recorder) Asked(group raftnode.GroupID, from raftnode.Asker, question []byte) ([]byte, error) {
+func (r *recorder) ServeRequest(group raftnode.GroupID, from raftnode.Requester, question []byte) ([]byte, error) {
 	r.mu.Lock()
 	f := r.asked
 	r.mu.Unlock()

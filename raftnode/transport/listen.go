@@ -107,7 +107,7 @@ func (t *Transport) serve(c *conn) {
 		defer t.plain.add(-1)
 	}
 	if err == nil && in.rpc == rpcAsk {
-		err = t.serveAsk(in)
+		err = t.serveRequest(in)
 	}
 	if err != nil {
 		t.rejected.Add(1)

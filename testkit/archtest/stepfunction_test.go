@@ -25,7 +25,7 @@ var raftDriverFiles = map[string]string{
 	"monitor.go":         "it checks the group periodically, outside the turns",
 	"peer_registry.go":   "the transport's goroutines share the registry",
 	"split_check.go":     "it probes peers before the first turn",
-	"transport.go":       "Transport.Ask takes a context",
+	"transport.go":       "Transport.Request takes a context",
 }
 
 // TestRaftReplicaCodeUsesNoClockOrGoroutine checks that raftnode.Replica gets the time and all concurrency from its caller.

@@ -75,7 +75,7 @@ func newCell(tb testing.TB, mu sync.Locker, at time.Time) *Cell {
 		Wall:            wall,
 		WatchStall:      time.Minute,
 		MaxTurnTime:     time.Minute,
-		Questions:       1,
+		MaxRecheckBurst: 1,
 		Node:            n,
 		Peers:           n,
 		Secrets:         n,

@@ -24,7 +24,7 @@ type Stream struct {
 // Open opens a stream, whose first request must be a hello. send receives the responses, and must not call the cell.
 func (c *Cell) Open(send func(*api.Response)) *Stream {
 	c.opened++
-	return &Stream{c, service.Stream{Number: c.opened, Caller: anonymousCaller{}, Out: directOutlet(send)}}
+	return &Stream{c, service.Stream{Number: c.opened, Caller: anonymousCaller{}, Out: directQueue(send)}}
 }
 
 // Take executes a request, and sends all responses that are then due.
@@ -57,7 +57,7 @@ func (c *Cell) Ask(request proto.Message) (answer *api.Response) {
 func (c *Cell) submitRequest(request proto.Message, st *service.Stream, id uint64, answer func(*api.Response)) {
 	kind := requestKinds[slices.IndexFunc(requestKinds, func(k *service.Kind) bool { return k.Message == request.ProtoReflect().Type() })]
 	call := &service.Call{Client: &unaryClient{id: id, answer: answer}, Kind: kind, Caller: anonymousCaller{}, Stream: st, ID: id}
-	it, e := c.service.Prepare(call, request, c.Machine().Rights(), int64(c.Machine().Now()))
+	it, e := c.service.Prepare(call, request, c.Machine().PermissionTable(), int64(c.Machine().Now()))
 	if e != nil {
 		call.Reject(e)
 		return
@@ -78,11 +78,11 @@ type unaryClient struct {
 	over   bool
 }
 
-func (c *unaryClient) Respond(r *api.Response) { c.Deliver(r) }
-func (c *unaryClient) Over() bool              { return c.over }
-func (c *unaryClient) Room(int, func()) bool   { return true }
-func (c *unaryClient) Charge(int)              {}
-func (c *unaryClient) Tenant() string          { return "" }
+func (c *unaryClient) Respond(r *api.Response)          { c.Deliver(r) }
+func (c *unaryClient) IsFinished() bool                 { return c.over }
+func (c *unaryClient) ReserveResponse(int, func()) bool { return true }
+func (c *unaryClient) Charge(int)                       {}
+func (c *unaryClient) Tenant() string                   { return "" }
 
 func (c *unaryClient) Deliver(r *api.Response) {
 	if c.Finish(0) {
@@ -96,24 +96,24 @@ func (c *unaryClient) Finish(api.Code) (open bool) {
 	return open
 }
 
-// directOutlet sends responses immediately, and has no buffer limit.
-type directOutlet func(*api.Response)
+// directQueue sends responses immediately, and has no buffer limit.
+type directQueue func(*api.Response)
 
-func (o directOutlet) Push(r *api.Response) { o(r) }
-func (o directOutlet) End(e *api.Error)     { o(&api.Response{Error: e}) }
-func (directOutlet) Write(bool)             {}
-func (directOutlet) Room(int) bool          { return true }
-func (directOutlet) Unwritten() int         { return 0 }
-func (directOutlet) SendFirst(uint64)       {}
-func (directOutlet) Holds(bool)             {}
+func (o directQueue) Push(r *api.Response) { o(r) }
+func (o directQueue) End(e *api.Error)     { o(&api.Response{Error: e}) }
+func (directQueue) Write(bool)             {}
+func (directQueue) CanQueue(int) bool      { return true }
+func (directQueue) Unwritten() int         { return 0 }
+func (directQueue) SendFirst(uint64)       {}
+func (directQueue) SetHasState(bool)       {}
 
 // anonymousCaller is a caller without a credential.
 type anonymousCaller struct{}
 
-func (anonymousCaller) Host() string          { return "" }
-func (anonymousCaller) Unproven() error       { return nil }
-func (anonymousCaller) Become(service.Caller) {}
+func (anonymousCaller) Host() string                     { return "" }
+func (anonymousCaller) CheckLocal() error                { return nil }
+func (anonymousCaller) ReplaceCredential(service.Caller) {}
 
-func (anonymousCaller) Under(t *rbac.Table, _ int64) *service.Standing {
-	return &service.Standing{Identity: rbac.Anonymous, Held: t.EffectivePermissions(rbac.Anonymous)}
+func (anonymousCaller) Authenticate(t *rbac.Table, _ int64) *service.AuthInfo {
+	return &service.AuthInfo{Identity: rbac.Anonymous, Permissions: t.EffectivePermissions(rbac.Anonymous)}
 }

@@ -127,7 +127,7 @@ func (s *storeSystem) classifyError(err error) result {
 	s.t.Helper()
 	for word, known := range map[string]error{
 		compacted: store.ErrCompacted, future: store.ErrFuture, duplicate: store.ErrDuplicateKey, absent: store.ErrKeyNotFound,
-		emptyKey: store.ErrKeyBounds, tooMany: store.ErrTooManyOps, tooDeep: store.ErrTooDeep, invalid: store.ErrInvalidOp,
+		emptyKey: store.ErrKeyLimit, tooMany: store.ErrTooManyOps, tooDeep: store.ErrTooDeep, invalid: store.ErrInvalidOp,
 	} {
 		if errors.Is(err, known) {
 			return result{refused: word}

@@ -144,7 +144,7 @@ func (w *entryGenerator) nextOp() machine.Op {
 }
 
 // lastSession returns the highest session ID that clients use. A lease can have a much higher ID.
-func (w *entryGenerator) lastSession() sessions.ID { return min(w.machine.Sessions().Last(), 400) }
+func (w *entryGenerator) lastSession() sessions.ID { return min(w.machine.Sessions().LastID(), 400) }
 
 // randomSession returns an existing session, or rarely a session that has ended or not yet begun.
 func (w *entryGenerator) randomSession() sessions.ID {

@@ -50,12 +50,12 @@ func (w *entryGenerator) level4Op() machine.Op {
 	case 11, 12:
 		return w.level4Txn()
 	case 13, 14:
-		return &machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: w.level4Item()}}}
+		return &machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: w.level4Item()}}}
 	}
 	// The commands above leave fewer draws for a login, which succeeds only after its password was set.
 	if w.oneIn(2) {
 		password := &rbac.Password{Identity: "x", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}
-		return &machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: password}}}
+		return &machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: password}}}
 	}
 	return &machine.Login{Login: rbac.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}}
 }
@@ -176,7 +176,7 @@ func (w *entryGenerator) directoryOp() machine.Op {
 	case 1, 2, 3:
 		return &machine.NoteSeat{Number: row.Number, Incarnation: incarnation, Gone: w.oneIn(2)}
 	case 4:
-		return &machine.Adopt{Number: w.machine.Adopted() + uint64(w.IntN(2)), Administrator: admin}
+		return &machine.Adopt{Number: w.machine.LastAdoption() + uint64(w.IntN(2)), Administrator: admin}
 	case 5, 6, 7, 8:
 		o.Change = machine.DeleteCell + machine.CellChange(k-5)
 		return o
@@ -209,8 +209,8 @@ type observed struct {
 }
 
 func observe(m *machine.Machine) observed {
-	o := observed{directory: m.Directory(), moved: m.Moved(), adopted: m.Adopted()}
-	if at, ok := m.Rights().NextEnd(); ok {
+	o := observed{directory: m.Directory(), moved: m.CorrectionMillis(), adopted: m.LastAdoption()}
+	if at, ok := m.PermissionTable().NextEnd(); ok {
 		o.grantExpiry = at
 	}
 	return o
@@ -218,9 +218,9 @@ func observe(m *machine.Machine) observed {
 
 // noteState counts the situations of level 4 that show in the state after an entry.
 func (s situations) noteState(before observed, m *machine.Machine) {
-	s.count("wall time set back", m.Moved() < before.moved)
-	s.count("wall time set forward", m.Moved() > before.moved)
-	s.count("administrator adopted", m.Adopted() > before.adopted)
+	s.count("wall time set back", m.CorrectionMillis() < before.moved)
+	s.count("wall time set forward", m.CorrectionMillis() > before.moved)
+	s.count("administrator adopted", m.LastAdoption() > before.adopted)
 	s.count("grant expired", before.grantExpiry != 0 && before.grantExpiry <= int64(m.Now()))
 	for _, row := range m.Directory().Cells {
 		old := before.directory.Find(row.Number)

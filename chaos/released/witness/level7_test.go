@@ -23,7 +23,7 @@ func (w *entryGenerator) level7Op() machine.Op {
 		return &machine.Resign{Leadership: machine.Leadership{Name: name, Token: token}, Reason: "down", Force: true}
 	case 2:
 		grant := &rbac.Grant{To: w.randomIdentity(), Role: []string{"monitor", "on-call"}[w.IntN(2)], Within: rbac.Everything}
-		return &machine.ChangeRights{By: "root", Near: true, Changes: []rbac.Change{{Item: grant}}}
+		return &machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: grant}}}
 	}
 	var lost []*locks.LostGrant
 	for id := range w.lastSession() {
@@ -102,7 +102,7 @@ func compareCountersOfNewCell(t *testing.T, level machine.Level) {
 	check(current.Apply(1, 1, entry))
 	check(old.Apply(entry, current, current.Commit()))
 	check(exchangeSnapshots(current, old))
-	if got := current.Sessions().Last(); uint64(got) <= machine.Watermark(now.UnixMilli()) {
+	if got := current.Sessions().LastID(); uint64(got) <= machine.Watermark(now.UnixMilli()) {
 		t.Errorf("the first session has the ID %d, want an ID above the watermark", got)
 	}
 }

@@ -40,8 +40,8 @@ func (w *entryGenerator) operatorOp() machine.Op {
 			return &machine.ResetRights{ID: w.randomCredential()}
 		}
 	}
-	o := &machine.ChangeRights{By: []string{"root", "root", "x"}[w.IntN(3)], Near: !w.oneIn(6)}
-	if w.machine.Rights().Open(int64(w.machine.Now())) && !w.oneIn(4) { // Create the first administrator.
+	o := &machine.ChangeRights{By: []string{"root", "root", "x"}[w.IntN(3)], IsLocal: !w.oneIn(6)}
+	if w.machine.PermissionTable().Open(int64(w.machine.Now())) && !w.oneIn(4) { // Create the first administrator.
 		o.Changes = []rbac.Change{{Item: &rbac.Credential{ID: "r", Identity: "root"}}, {Item: &rbac.Grant{To: "root", Role: "admin"}}}
 	}
 	for range 1 + w.IntN(3) {
@@ -107,7 +107,7 @@ func (w *entryGenerator) operatorName() string {
 
 // randomAuthRevision returns the revision of the permissions at which a command was authorized, usually the latest revision.
 func (w *entryGenerator) randomAuthRevision() uint64 {
-	newest := w.machine.Rights().AuthRevision()
+	newest := w.machine.PermissionTable().AuthRevision()
 	if w.oneIn(12) {
 		return uint64(w.IntN(int(newest) + 1))
 	}

@@ -342,7 +342,7 @@ func (c *LossChecker) places(n locks.Name, at sessions.Time) (list []*trackedGra
 
 func (c *LossChecker) forgetFreedPlaces() {
 	for n, list := range c.lost {
-		c.lost[n] = c.places(n, c.entry.Machine.Done())
+		c.lost[n] = c.places(n, c.entry.Machine.ExpiredUpTo())
 		if slices.ContainsFunc(list, func(g *trackedGrant) bool { return g.taken && !g.confirmed && !g.forced }) && len(c.lost[n]) == 0 {
 			c.entry.cover(lostGrantWaitedOut)
 		}

@@ -24,13 +24,13 @@ func checkState(m *machine.Machine, index uint64) error {
 	if index%fullCheckInterval == 0 {
 		return m.Check()
 	}
-	if m.Locks().Waiting() > 200 && index%16 != 0 {
+	if m.Locks().WaitingCount() > 200 && index%16 != 0 {
 		return nil // each check visits all waiters
 	}
 	if err := m.Sessions().Check(); err != nil {
 		return err
 	}
-	if err := m.Locks().Check(m.Done(), m.Owns); err != nil {
+	if err := m.Locks().Check(m.ExpiredUpTo(), m.Owns); err != nil {
 		return err
 	}
 	return m.Elections().Check(m.Now(), m.Owns)

@@ -72,7 +72,7 @@ func (c *WaitChecker) WaitingClaims(session sessions.ID) (claims []locks.ClaimID
 
 // Check implements [Checker].
 func (c *WaitChecker) Check(e *AppliedEntry) error {
-	c.beginEntry(e.Machine.Now(), e.Machine.Done())
+	c.beginEntry(e.Machine.Now(), e.Machine.ExpiredUpTo())
 	for _, event := range e.Output.Events {
 		if event.Kind == machine.SessionOver && event.Why != locks.NotEnded {
 			for _, id := range c.WaitingClaims(event.Session) {

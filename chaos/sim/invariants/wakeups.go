@@ -23,7 +23,7 @@ type WakeupChecker struct {
 
 // Check implements [Checker].
 func (c *WakeupChecker) Check(e *AppliedEntry) error {
-	if e.Machine.Locks().Waiting() > 1000 {
+	if e.Machine.Locks().WaitingCount() > 1000 {
 		e.cover(longQueue)
 	}
 	if err := c.applyCurrentCapacity(); err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/conch-lock/conch/internal/textfile"
 )
 
-// Authority is a self-signed certificate authority (CA), stored in a directory as NAME-ca.pem and NAME-ca.key.
-type Authority struct {
+// CA is a self-signed certificate authority (CA), stored in a directory as NAME-ca.pem and NAME-ca.key.
+type CA struct {
 	dir  string
 	now  time.Time
 	cert *x509.Certificate
@@ -30,18 +30,18 @@ type Authority struct {
 }
 
 const (
-	authorityLifetime = 10 * 365 * 24 * time.Hour
+	caLifetime = 10 * 365 * 24 * time.Hour
 	// clockSkewAllowance is how far a certificate's validity starts in the past, so that machines with slow clocks accept it.
 	clockSkewAllowance = time.Hour
 )
 
-// OpenAuthority reads the named CA from dir, and creates the CA if it does not exist.
-func OpenAuthority(dir, name string, now time.Time) (*Authority, error) {
-	a, err := ReadAuthority(dir, name, now)
-	if certFile, keyFile := authorityFiles(dir, name); errors.Is(err, fs.ErrNotExist) && !exists(certFile) {
-		a = &Authority{dir: dir, now: now}
+// OpenCA reads the named CA from dir, and creates the CA if it does not exist.
+func OpenCA(dir, name string, now time.Time) (*CA, error) {
+	a, err := ReadCA(dir, name, now)
+	if certFile, keyFile := caFiles(dir, name); errors.Is(err, fs.ErrNotExist) && !exists(certFile) {
+		a = &CA{dir: dir, now: now}
 		template := &x509.Certificate{
-			Subject: pkix.Name{CommonName: "Conch authority for " + name}, NotAfter: now.Add(authorityLifetime),
+			Subject: pkix.Name{CommonName: "Conch authority for " + name}, NotAfter: now.Add(caLifetime),
 			IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		}
 		a.cert, a.key, err = a.createKeyPair(template, certFile, keyFile)
@@ -54,14 +54,14 @@ func exists(file string) bool {
 	return err == nil
 }
 
-func authorityFiles(dir, name string) (certFile, keyFile string) {
+func caFiles(dir, name string) (certFile, keyFile string) {
 	return filepath.Join(dir, name+"-ca.pem"), filepath.Join(dir, name+"-ca.key")
 }
 
-// ReadAuthority reads the named CA from dir.
-func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
-	a := &Authority{dir: dir, now: now}
-	certFile, keyFile := authorityFiles(dir, name)
+// ReadCA reads the named CA from dir.
+func ReadCA(dir, name string, now time.Time) (*CA, error) {
+	a := &CA{dir: dir, now: now}
+	certFile, keyFile := caFiles(dir, name)
 	text, err := textfile.Read(certFile)
 	if err == nil {
 		a.cert, err = parsePEM(text, x509.ParseCertificate)
@@ -91,7 +91,7 @@ func parsePEM[T any](text []byte, read func([]byte) (T, error)) (x T, err error)
 }
 
 // IssueNode writes a node's certificate and key to NAME.pem and NAME.key. They serve both the client port and the peer port.
-func (a *Authority) IssueNode(cluster, name string, hosts []string, lifetime time.Duration) error {
+func (a *CA) IssueNode(cluster, name string, hosts []string, lifetime time.Duration) error {
 	template := nodeTemplate(cluster, name, hosts)
 	template.NotAfter = a.now.Add(lifetime)
 	return a.issueLeaf(template, name)
@@ -116,20 +116,20 @@ func nodeTemplate(cluster, name string, hosts []string) *x509.Certificate {
 
 // IssueClient writes a client's certificate and key to NAME.pem and NAME.key. The certificate authenticates the identity
 // cert/NAME.
-func (a *Authority) IssueClient(name string, lifetime time.Duration) error {
+func (a *CA) IssueClient(name string, lifetime time.Duration) error {
 	return a.issueLeaf(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotAfter: a.now.Add(lifetime), KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, name)
 }
 
-func (a *Authority) issueLeaf(template *x509.Certificate, name string) error {
+func (a *CA) issueLeaf(template *x509.Certificate, name string) error {
 	_, _, err := a.createKeyPair(template, filepath.Join(a.dir, name+".pem"), filepath.Join(a.dir, name+".key"))
 	return err
 }
 
 // createKeyPair generates a key, signs a certificate for it, and writes both files. The CA's own certificate is self-signed.
-func (a *Authority) createKeyPair(template *x509.Certificate, certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, error) {
+func (a *CA) createKeyPair(template *x509.Certificate, certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
@@ -158,7 +158,7 @@ func (a *Authority) createKeyPair(template *x509.Certificate, certFile, keyFile 
 }
 
 // sign creates a certificate for a public key. The certificate expires no later than its issuer.
-func (a *Authority) sign(template, issuer *x509.Certificate, signer *ecdsa.PrivateKey, public any) (der []byte, err error) {
+func (a *CA) sign(template, issuer *x509.Certificate, signer *ecdsa.PrivateKey, public any) (der []byte, err error) {
 	template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
 		return nil, err

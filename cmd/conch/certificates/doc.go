@@ -4,6 +4,6 @@
 // instead of modification times, so it also notices swapped symbolic links. If the new files are invalid, or unusable while the
 // old files still work, the set keeps the old files.
 //
-// A node with a cluster [Secret] issues its own certificate, and needs no files. An [Authority] issues certificate files for nodes
+// A node with a cluster [Secret] issues its own certificate, and needs no files. A [CA] issues certificate files for nodes
 // and clients.
 package certificates

@@ -15,7 +15,7 @@ func TestRenewKeepsOwnerAndGroupOfCertificateFile(t *testing.T) {
 	testenv.RequireRoot(t, "it gives a file to another user")
 	const owner, group = 12345, 23456
 	dir := t.TempDir()
-	ca, err := OpenAuthority(dir, "clients", time.Now())
+	ca, err := OpenCA(dir, "clients", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,13 +36,13 @@ func Renew(dir string, lifetime time.Duration, now time.Time) (list []Renewed, e
 	files, left := readCertificateDir(dir)
 	keys := false
 	for _, of := range []string{"nodes", "clients"} {
-		certFile, keyFile := authorityFiles(dir, of)
+		certFile, keyFile := caFiles(dir, of)
 		i := slices.IndexFunc(files, func(f pemFile) bool { return f.name == certFile })
 		if i < 0 {
 			continue
 		}
 		keys = keys || exists(keyFile)
-		a, unusable := ReadAuthority(dir, of, now)
+		a, unusable := ReadCA(dir, of, now)
 		if errors.Is(unusable, fs.ErrNotExist) {
 			unusable = fmt.Errorf("%s is missing", keyFile)
 		} else if unusable == nil && !now.Before(a.cert.NotAfter) {
@@ -122,7 +122,7 @@ func readPEM(name string) (f pemFile, err error) {
 }
 
 // renew replaces the certificate in a PEM file, and keeps the file's other blocks.
-func (a *Authority) renew(f pemFile, lifetime time.Duration) (Renewed, error) {
+func (a *CA) renew(f pemFile, lifetime time.Duration) (Renewed, error) {
 	old := f.cert
 	if lifetime == 0 {
 		lifetime = old.NotAfter.Sub(old.NotBefore) - clockSkewAllowance

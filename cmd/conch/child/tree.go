@@ -39,9 +39,9 @@ func (t Tree) PeerOf(c *net.UnixConn) (peer Peer, ok bool) {
 	return Peer{}, false
 }
 
-// ReapStrangers reaps the orphans that the first process of a container inherits from outside its command, as from kubectl exec. It
+// ReapOrphans reaps the orphans that the first process of a container inherits from outside its command, as from kubectl exec. It
 // returns when ctx is done.
-func ReapStrangers(ctx context.Context) {
+func ReapOrphans(ctx context.Context) {
 	exited := make(chan os.Signal, 1)
 	signal.Notify(exited, unix.SIGCHLD)
 	defer signal.Stop(exited)

@@ -18,9 +18,9 @@ const (
 	maxLeadWait = 5 * time.Second
 	// retryJoinSlack is added to the grace time within which a new replica repeats a failed run. It is the longest backoff.
 	retryJoinSlack = 5 * time.Minute
-	// retryHandicap is how much longer than the backoff a replica waits if the job has failed on it in this period. It exceeds maxSpread,
+	// retryPenalty is how much longer than the backoff a replica waits if the job has failed on it in this period. It exceeds maxSpread,
 	// so that a replica without a failure goes first. The replica of the latest failure waits twice as long.
-	retryHandicap = 1500 * time.Millisecond
+	retryPenalty = 1500 * time.Millisecond
 	// standbyPollInterval is the time between two reads while a replica leaves the last attempt to another replica.
 	standbyPollInterval = 15 * time.Second
 )
@@ -215,15 +215,15 @@ func (s *jobState) joinsRetries(last *once.Run, cluster time.Time) bool {
 	return s.standBy.Equal(last.Begin) && jobrecord.HasAttemptsLeft(*last, s.job.Attempts)
 }
 
-// handicap returns how long this replica lets the others go first after the given run has failed. The cause of a failure is often local.
-func (s *jobState) handicap(failed *once.Run) time.Duration {
+// penalty returns how long this replica lets the others go first after the given run has failed. The cause of a failure is often local.
+func (s *jobState) penalty(failed *once.Run) time.Duration {
 	switch {
 	case !s.hasTried(*failed):
 		return 0
 	case s.ownRun.Attempt == failed.Attempt:
-		return 2 * retryHandicap
+		return 2 * retryPenalty
 	}
-	return retryHandicap
+	return retryPenalty
 }
 
 // retryDelay returns how long this replica waits before it repeats the last run. A replica that has had an attempt leaves the last
@@ -237,14 +237,14 @@ func (s *jobState) retryDelay(r *once.Record, cluster time.Time) time.Duration {
 		}
 	}
 	backoff := jobrecord.RetryPolicy{MinDelay: s.job.RetryDelay}.Backoff(s.job.Schedule, last.Attempt)
-	return jobrecord.RetryPolicy{MinDelay: backoff + s.handicap(last)}.Remaining(r, s.job.Schedule, cluster)
+	return jobrecord.RetryPolicy{MinDelay: backoff + s.penalty(last)}.Remaining(r, s.job.Schedule, cluster)
 }
 
-// requestHandicap returns how long this replica leaves a request to the other replicas. The request has held the job's lock, so the last
+// requestPenalty returns how long this replica leaves a request to the other replicas. The request has held the job's lock, so the last
 // run is over.
-func (s *jobState) requestHandicap(r *once.Record) time.Duration {
+func (s *jobState) requestPenalty(r *once.Record) time.Duration {
 	if last := r.Last(); last != nil && jobrecord.IsFailure(last.Result(false)) {
-		return s.handicap(last)
+		return s.penalty(last)
 	}
 	return 0
 }

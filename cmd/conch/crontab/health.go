@@ -133,8 +133,8 @@ func (h *health) failureOf(job *Job, j jobHealth) error {
 	return err
 }
 
-// isInDoubt reports whether a successful read is too little proof that a job is allowed, because a role may allow only reads.
-func (h *health) isInDoubt(job *Job) bool {
+// isAccessUncertain reports whether a successful read is too little proof that a job is allowed, because a role may allow only reads.
+func (h *health) isAccessUncertain(job *Job) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return !h.hasWorked || IsDenial(h.byJob[job.Name].failure)

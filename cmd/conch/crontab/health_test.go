@@ -22,12 +22,12 @@ func (r *fakeReplica) Send(_ *Job, address, subject, text string) {
 	r.cluster.set(func() { r.cluster.mails = append(r.cluster.mails, address+": "+subject+"\n"+text) })
 }
 
-func (r *fakeReplica) IsTold(address string) (isTold bool) {
+func (r *fakeReplica) IsFailureReported(address string) (isTold bool) {
 	r.cluster.set(func() { isTold = r.cluster.told[address] })
 	return isTold
 }
 
-func (r *fakeReplica) SetTold(address string, isTold bool) error {
+func (r *fakeReplica) SetFailureReported(address string, isTold bool) error {
 	r.cluster.set(func() { r.cluster.told[address] = isTold })
 	return nil
 }

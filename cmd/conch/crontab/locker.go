@@ -36,15 +36,15 @@ type Hold interface {
 	// Done is closed when the lock is lost or released. Err then returns the reason.
 	Done() <-chan struct{}
 	Err() error
-	// Remove deletes a record under its job's lock, and in the same step writes the record of heir, which may be nil. It returns false
+	// Remove deletes a record under its job's lock, and in the same step writes the record of successor, which may be nil. It returns false
 	// if that lock is held, or one of the records has another mod revision.
-	Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error)
+	Remove(ctx context.Context, job string, modRevision uint64, successor *Successor) (bool, error)
 	// Release lets the next replica take over. It must also be called after a loss.
 	Release()
 }
 
-// Heir is the new record of a job that continues the history of a removed job.
-type Heir struct {
+// Successor is the new record of a job that continues the history of a removed job.
+type Successor struct {
 	Job         string
 	Record      []byte
 	ModRevision uint64 // of the record that it replaces
@@ -125,7 +125,7 @@ func (h *sessionHold) Since() time.Time      { return h.lock.Since() }
 func (h *sessionHold) Done() <-chan struct{} { return h.lock.Done() }
 func (h *sessionHold) Err() error            { return h.lock.Err() }
 
-func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64, heir *Heir) (bool, error) {
+func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64, successor *Successor) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.conn.Timeout)
 	defer cancel()
 	session, key := h.lock.Session(), once.Key(job)
@@ -143,8 +143,8 @@ func (h *sessionHold) Remove(ctx context.Context, job string, modRevision uint64
 		},
 		Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
 	}
-	if heir != nil {
-		put := run.PutIfUnchanged(once.Key(heir.Job), heir.Record, heir.ModRevision)
+	if successor != nil {
+		put := run.PutIfUnchanged(once.Key(successor.Job), successor.Record, successor.ModRevision)
 		txn.If, txn.Then = append(txn.If, put.If...), append(txn.Then, put.Then...)
 	}
 	result, err := session.Txn(ctx, txn)

@@ -23,23 +23,23 @@ const (
 type Mailer interface {
 	// Send mails a text with the settings of a job, and returns when sendmail has ended. It logs its failures.
 	Send(job *Job, address, subject, text string)
-	// IsTold reports whether the latest mail to an address, possibly from an earlier process, has reported a failure.
-	IsTold(address string) bool
-	// SetTold changes the result of IsTold.
-	SetTold(address string, isTold bool) error
+	// IsFailureReported reports whether the latest mail to an address, possibly from an earlier process, has reported a failure.
+	IsFailureReported(address string) bool
+	// SetFailureReported changes the result of IsFailureReported.
+	SetFailureReported(address string, isTold bool) error
 }
 
 // notifier mails MAILTO when the replica first leaves out a due time, and when the replica works again. It needs no cluster.
 type notifier struct {
-	scheduler *Scheduler
-	told      map[string]bool // by address; it caches Mailer.IsTold, and also works if Mailer.SetTold fails
+	scheduler       *Scheduler
+	failureReported map[string]bool // by address; it caches Mailer.IsFailureReported, and also works if Mailer.SetFailureReported fails
 }
 
 // startNotifier starts to track the replica's health, and to mail it.
 func (s *Scheduler) startNotifier() *notifier {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.health, s.stopNotifier = newHealth(), cancel
-	n := &notifier{scheduler: s, told: map[string]bool{}}
+	n := &notifier{scheduler: s, failureReported: map[string]bool{}}
 	s.workers.Go(func() { n.run(ctx) })
 	return n
 }
@@ -59,7 +59,7 @@ func (n *notifier) run(ctx context.Context) {
 			return
 		}
 		byAddress := groupByAddress(health.report())
-		maps.DeleteFunc(n.told, func(address string, _ bool) bool { return byAddress[address] == nil })
+		maps.DeleteFunc(n.failureReported, func(address string, _ bool) bool { return byAddress[address] == nil })
 		for address, jobs := range byAddress {
 			n.notify(address, jobs)
 		}
@@ -69,18 +69,18 @@ func (n *notifier) run(ctx context.Context) {
 // notify sends an address the mails that the state of its jobs asks for.
 func (n *notifier) notify(address string, jobs []jobReport) {
 	s := n.scheduler
-	if _, isCached := n.told[address]; !isCached {
-		n.told[address] = s.Mailer.IsTold(address)
+	if _, isCached := n.failureReported[address]; !isCached {
+		n.failureReported[address] = s.Mailer.IsFailureReported(address)
 	}
 	setTold := func(isTold bool) {
-		n.told[address] = isTold
-		_ = s.Mailer.SetTold(address, isTold) // At worst, a restart repeats or omits a mail.
+		n.failureReported[address] = isTold
+		_ = s.Mailer.SetFailureReported(address, isTold) // At worst, a restart repeats or omits a mail.
 	}
-	if !n.told[address] && slices.ContainsFunc(jobs, func(j jobReport) bool { return j.isLeftOut }) {
+	if !n.failureReported[address] && slices.ContainsFunc(jobs, func(j jobReport) bool { return j.isLeftOut }) {
 		setTold(true)
 		n.sendFailure(address, jobs, "conch cron keeps trying, and sends one more mail when it works again.")
 	}
-	if n.told[address] && !slices.ContainsFunc(jobs, func(j jobReport) bool { return !j.works }) {
+	if n.failureReported[address] && !slices.ContainsFunc(jobs, func(j jobReport) bool { return !j.works }) {
 		setTold(false)
 		s.Mailer.Send(jobs[0].job, address, "this machine can run its jobs again",
 			"This machine can run its jobs again. To see which runs are missing, run: conch jobs ls --check\n")
@@ -92,10 +92,10 @@ func (n *notifier) notify(address string, jobs []jobReport) {
 func (n *notifier) notifyOfExit() {
 	s := n.scheduler
 	for address, jobs := range groupByAddress(s.health.report()) {
-		if s.Mailer.IsTold(address) {
+		if s.Mailer.IsFailureReported(address) {
 			continue
 		}
-		if err := s.Mailer.SetTold(address, true); err != nil {
+		if err := s.Mailer.SetFailureReported(address, true); err != nil {
 			s.Warn("sending no mail to %s, because each restart would repeat it: %v", address, err)
 			continue
 		}

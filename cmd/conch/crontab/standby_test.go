@@ -109,11 +109,12 @@ func (c *fakeCluster) ListJobs(context.Context, string) (revisions map[string]ui
 	return revisions, cluster, err
 }
 
-func (h *fakeHold) Remove(_ context.Context, job string, modRevision uint64, heir *Heir) (isRemoved bool, err error) {
+func (h *fakeHold) Remove(_ context.Context, job string, modRevision uint64, successor *Successor) (isRemoved bool, err error) {
 	err = h.roundTrip(func() error {
-		isRemoved = h.holders[job] == 0 && h.revision[job] == modRevision && (heir == nil || h.revision[heir.Job] == heir.ModRevision)
-		if isRemoved && heir != nil {
-			h.put(heir.Job, heir.Record)
+		isRemoved = h.holders[job] == 0 && h.revision[job] == modRevision &&
+			(successor == nil || h.revision[successor.Job] == successor.ModRevision)
+		if isRemoved && successor != nil {
+			h.put(successor.Job, successor.Record)
 		}
 		if isRemoved {
 			delete(h.records, job)

@@ -29,7 +29,7 @@ type sweeper struct {
 	// The result of plan.
 	planned    *version
 	undeclared []*newJob
-	heirs      map[string]*Job // by vanished job
+	successors map[string]*Job // by vanished job
 	unpaired   map[string]bool // the vanished jobs without a match
 }
 
@@ -37,8 +37,8 @@ type sweeper struct {
 type vanishedJob struct {
 	Snapshot
 	name      string
-	matches   int   // the number of new jobs that may be edits of its line
-	heir      *Heir // nil unless its removal passes its history on
+	matches   int        // the number of new jobs that may be edits of its line
+	successor *Successor // nil unless its removal passes its history on
 	isRemoved bool
 }
 
@@ -128,10 +128,11 @@ func (w *sweeper) sweep(v *version) (isDone bool, err error) {
 	return len(remaining) == 0, nil
 }
 
-// plan pairs the new names of a version with the vanished records. A record takes no part if an earlier edit has already found its heir.
+// plan pairs the new names of a version with the vanished records. A record takes no part if an earlier edit has already found its
+// successor.
 func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cluster time.Time) error {
 	var mu sync.Mutex
-	heirs, keptByName := map[string]*Job{}, map[string]*Job{}
+	successors, keptByName := map[string]*Job{}, map[string]*Job{}
 	if len(vanished) == 0 {
 		kept = nil
 	}
@@ -139,7 +140,7 @@ func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cl
 		found, err := w.term.hold.Read(w.term.ctx, job.Name)
 		mu.Lock()
 		defer mu.Unlock()
-		heirs[jobrecord.SuccessionOf(&found.Record).TakesOver], keptByName[job.Name] = job, job
+		successors[jobrecord.SuccessionOf(&found.Record).TakesOver], keptByName[job.Name] = job, job
 		if jobrecord.IsUndeclared(&found.Record) {
 			added = append(added, &newJob{Job: job, found: found})
 		}
@@ -151,23 +152,23 @@ func (w *sweeper) plan(kept []*Job, added []*newJob, vanished []*vanishedJob, cl
 	for _, old := range vanished {
 		switch earlier := jobrecord.SuccessionOf(&old.Record).TakesOver; {
 		case keptByName[earlier] != nil: // The edit was rolled back while its new name waited.
-			heirs[old.name] = keptByName[earlier]
-		case heirs[earlier] == nil: // If old has a match, that match becomes the heir.
-			heirs[earlier] = nil
+			successors[old.name] = keptByName[earlier]
+		case successors[earlier] == nil: // If old has a match, that match becomes the successor.
+			successors[earlier] = nil
 		}
 	}
 	for _, job := range added {
 		job.line = hashesOf(job.Job)
 	}
 	candidates := slices.DeleteFunc(slices.Clone(vanished), func(old *vanishedJob) bool {
-		_, hasHeir := heirs[old.name]
+		_, hasHeir := successors[old.name]
 		return hasHeir || jobrecord.IsUndeclared(&old.Record)
 	})
 	pair(added, candidates, cluster)
 	for _, job := range added {
-		heirs[job.succession().TakesOver] = job.Job
+		successors[job.succession().TakesOver] = job.Job
 	}
-	w.undeclared, w.heirs, w.unpaired = added, heirs, map[string]bool{}
+	w.undeclared, w.successors, w.unpaired = added, successors, map[string]bool{}
 	for _, old := range candidates {
 		w.unpaired[old.name] = old.matches == 0
 	}
@@ -255,11 +256,11 @@ func (w *sweeper) remove(job *vanishedJob, v *version, since time.Time) (err err
 	if w.term.latest.Load() != v {
 		return nil
 	}
-	if heir := w.heirs[job.name]; heir != nil && !isCalled {
-		job.heir, err = w.bequeath(job, heir, since)
+	if successor := w.successors[job.name]; successor != nil && !isCalled {
+		job.successor, err = w.successorRecord(job, successor, since)
 	}
 	if err == nil && !isCalled {
-		job.isRemoved, err = w.term.hold.Remove(w.term.ctx, job.name, job.ModRevision, job.heir)
+		job.isRemoved, err = w.term.hold.Remove(w.term.ctx, job.name, job.ModRevision, job.successor)
 	}
 	if err == nil && !job.isRemoved && w.unpaired[job.name] {
 		return w.forgetProgram(job)
@@ -283,11 +284,11 @@ func (w *sweeper) forgetProgram(job *vanishedJob) error {
 	return err
 }
 
-// bequeath returns the record with which heir continues a vanished job, or nil if there is nothing to pass on.
-func (w *sweeper) bequeath(job *vanishedJob, heir *Job, since time.Time) (*Heir, error) {
-	found, err := w.term.hold.Read(w.term.ctx, heir.Name)
+// successorRecord returns the record with which successor continues a vanished job, or nil if there is nothing to pass on.
+func (w *sweeper) successorRecord(job *vanishedJob, successor *Job, since time.Time) (*Successor, error) {
+	found, err := w.term.hold.Read(w.term.ctx, successor.Name)
 	r, now := found.Record, found.Clock.Now
-	isRollback := jobrecord.SuccessionOf(&job.Record).TakesOver == heir.Name
+	isRollback := jobrecord.SuccessionOf(&job.Record).TakesOver == successor.Name
 	switch {
 	case err != nil:
 		return nil, ignoreInvalid(found, err)
@@ -297,10 +298,10 @@ func (w *sweeper) bequeath(job *vanishedJob, heir *Job, since time.Time) (*Heir,
 		return nil, nil
 	default:
 		r = jobrecord.TakeOver(r, job.Record, now)
-		jobrecord.Declare(&r, heir.Schedule, since)
+		jobrecord.Declare(&r, successor.Schedule, since)
 	}
 	value, err := r.Encode()
-	return &Heir{Job: heir.Name, Record: value, ModRevision: found.ModRevision}, err
+	return &Successor{Job: successor.Name, Record: value, ModRevision: found.ModRevision}, err
 }
 
 // announceRemovals logs the removed jobs, and mails their due times before since that had no run. No record is left to alert about those.
@@ -312,8 +313,8 @@ func (w *sweeper) announceRemovals(jobs []*vanishedJob, v *version, since time.T
 			continue
 		}
 		name := report.Escape(job.name)
-		if job.heir != nil {
-			s.Inform("%s: continues the history of %s, whose line was edited", report.Escape(job.heir.Job), name)
+		if job.successor != nil {
+			s.Inform("%s: continues the history of %s, whose line was edited", report.Escape(job.successor.Job), name)
 			continue
 		}
 		s.Inform("%s: removed with its history, because the crontab no longer has its line", name)

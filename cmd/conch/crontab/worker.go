@@ -265,7 +265,7 @@ func (w *worker) logWait(d decision, job, why string) {
 // checkAccess follows a successful read. It returns an error if the replica may not write the job's record.
 func (w *worker) checkAccess() error {
 	health := w.scheduler.health
-	if health.isInDoubt(w.job) {
+	if health.isAccessUncertain(w.job) {
 		if err := w.group.store.CheckWrite(w.lineCtx, w.job.Name); IsDenial(err) {
 			return err
 		}

@@ -84,7 +84,7 @@ type publicCA struct {
 // newPublicCA also makes the Java driver trust the CA, because Java has no variable for that.
 func newPublicCA(t *testing.T, available []clientDriver) publicCA {
 	dir := t.TempDir()
-	authority, err := certificates.OpenAuthority(dir, "public", time.Now())
+	authority, err := certificates.OpenCA(dir, "public", time.Now())
 	must(t, err)
 	must(t, authority.IssueNode("conch", "n1", []string{"localhost", "127.0.0.1", clusterurl.ServerName}, 24*time.Hour))
 	ca := publicCA{certificate: []string{"CONCH_CERT=" + dir + "/n1.pem", "CONCH_KEY=" + dir + "/n1.key"}, file: dir + "/public-ca.pem"}

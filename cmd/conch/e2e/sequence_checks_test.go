@@ -162,7 +162,7 @@ func (s *sequence) askMembers(m *sequenceMachine, text string) error {
 		InsecureSkipVerify:   true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificate, nil },
 	}
-	return errorOf(coordinator.AskMembers(s.t.Context(), cfg, "conch", s.peerAddress(m)))
+	return errorOf(coordinator.QueryMembers(s.t.Context(), cfg, "conch", s.peerAddress(m)))
 }
 
 // requestMetrics sends a request with the proof of a secret, and returns the HTTP status. It accepts any server, so that the node decides.

@@ -302,7 +302,7 @@ func (s *sequence) changeClusterSetting() {
 }
 
 func (s *sequence) addCertificate() {
-	authority, err := certificates.OpenAuthority(s.dir, "public", time.Now())
+	authority, err := certificates.OpenCA(s.dir, "public", time.Now())
 	must(s.t, err)
 	must(s.t, authority.IssueNode("conch", "site", []string{browserHost}, 90*24*time.Hour))
 	for _, m := range s.machines {

@@ -15,7 +15,7 @@ import (
 func newSpec(t *testing.T, caFile string) Spec {
 	dir := t.TempDir()
 	for _, name := range []string{"clients", "nodes"} {
-		ca, err := certificates.OpenAuthority(dir, name, time.Now())
+		ca, err := certificates.OpenCA(dir, name, time.Now())
 		if err == nil && name == "nodes" {
 			err = ca.IssueNode("conch", "n1", []string{"10.0.0.1"}, time.Hour)
 		}

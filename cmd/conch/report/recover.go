@@ -25,7 +25,7 @@ func (p *Printer) SurvivorState(s *coordinator.Survivor) error {
 
 // Recovered prints the state of a node that was recovered as a single-node cluster, and the operator's next steps.
 func (p *Printer) Recovered(r coordinator.Restored, b *coordinator.Backup, members []string, dir string) error {
-	kept := filepath.Join(dir, coordinator.KeptDir)
+	kept := filepath.Join(dir, coordinator.PreRecoveryDir)
 	if p.JSON {
 		return p.recoveredJSON(r, b, nil, dir)
 	}
@@ -74,7 +74,7 @@ func (p *Printer) recoveredJSON(r coordinator.Restored, b *coordinator.Backup, h
 		Kept              string                   `json:"kept"`
 		LongestHoldMillis int64                    `json:"longest_hold_ms"`
 		Hosted            []coordinator.HostedCell `json:"hosted,omitempty"`
-	}{r, b.Cell, b.Term, b.Index, dir, filepath.Join(dir, coordinator.KeptDir), b.LongestHold.Milliseconds(), hosted})
+	}{r, b.Cell, b.Term, b.Index, dir, filepath.Join(dir, coordinator.PreRecoveryDir), b.LongestHold.Milliseconds(), hosted})
 }
 
 // RecoveredInPlace is Recovered for one cell of a cluster whose other cells are unchanged. b is the state before the recovery.
@@ -122,7 +122,7 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 		}
 		next.add("Give the former voters their votes again:", commands...)
 	}
-	next.add("Once conch status --check passes, remove " + Escape(filepath.Join(dir, coordinator.KeptFile(b.Cell))) +
+	next.add("Once conch status --check passes, remove " + Escape(filepath.Join(dir, coordinator.PreRecoveryFile(b.Cell))) +
 		", a backup from before the recovery.")
 	return p.Line("%s", strings.Join(next.lines, "\n")+dueJobsWarning(skipJobCommands(b.Cell, r.DueJobs)))
 }

@@ -17,8 +17,8 @@ func stoppingName(s sdk.StoppingHolder) string {
 	return Escape(cmp.Or(s.Labels["host"], "session "+s.Session.String()))
 }
 
-// lastHeard says in whole seconds when a stopping holder sent its last keep-alive.
-func lastHeard(s sdk.StoppingHolder) string {
+// lastKeepAlive says in whole seconds when a stopping holder sent its last keep-alive.
+func lastKeepAlive(s sdk.StoppingHolder) string {
 	if s.LastHeardMillis < 1000 {
 		return "just now"
 	}
@@ -28,13 +28,13 @@ func lastHeard(s sdk.StoppingHolder) string {
 // whenStopped returns a clause that says when a stopping holder's place is freed.
 func whenStopped(s sdk.StoppingHolder) string {
 	return fmt.Sprintf("when %s confirms its stop, or in %s (last heard %s%s)",
-		stoppingName(s), formatMillis(s.RemainingMillis), lastHeard(s), disconnectedSuffix(s.DisconnectedMillis))
+		stoppingName(s), formatMillis(s.RemainingMillis), lastKeepAlive(s), disconnectedSuffix(s.DisconnectedMillis))
 }
 
 // describeStopping returns a sentence about a stopping holder.
 func describeStopping(s sdk.StoppingHolder) string {
 	return fmt.Sprintf("%s is stopping (token %d), and its place passes on when it confirms its stop, or in %s (last heard %s%s)",
-		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), lastHeard(s), disconnectedSuffix(s.DisconnectedMillis))
+		stoppingName(s), s.Token, formatMillis(s.RemainingMillis), lastKeepAlive(s), disconnectedSuffix(s.DisconnectedMillis))
 }
 
 // WaitsFor returns a sentence that names a lock or election, and the stopping holder that blocks it.
@@ -64,7 +64,7 @@ func (t *textReport) addStopping(list ...sdk.StoppingHolder) {
 	for _, s := range list {
 		rows = append(rows, []string{
 			s.Session.String(), formatDisconnected(s.DisconnectedMillis), s.Token.String(), "in " + formatMillis(s.RemainingMillis),
-			lastHeard(s), formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
+			lastKeepAlive(s), formatPermits(s.Permits, s.Mode), Escape(s.Identity), Labels(s.Labels),
 		})
 	}
 	if len(rows) > 0 {

@@ -14,8 +14,8 @@ const (
 	endBytesOfTwoStreams = 2000
 )
 
-// keptOutput collects the text that the record stores if the run fails.
-type keptOutput struct {
+// retainedOutput collects the text that the record stores if the run fails.
+type retainedOutput struct {
 	stdout, stderr *excerpt // nil unless the stream is kept
 }
 
@@ -31,7 +31,7 @@ func (j *Job) keeps() string {
 }
 
 // keepOutput makes the holder copy the streams that the job keeps.
-func (j *Job) keepOutput(h *holder) (k keptOutput) {
+func (j *Job) keepOutput(h *holder) (k retainedOutput) {
 	switch j.keeps() {
 	case jobrecord.KeepsOutput:
 		k.stdout, k.stderr = &excerpt{endBytes: endBytesOfTwoStreams}, &excerpt{endBytes: endBytesOfTwoStreams}
@@ -44,7 +44,7 @@ func (j *Job) keepOutput(h *holder) (k keptOutput) {
 }
 
 // String puts standard error after standard output.
-func (k keptOutput) String() string {
+func (k retainedOutput) String() string {
 	stdout, stderr := k.stdout.String(), k.stderr.String()
 	if stdout == "" {
 		return stderr

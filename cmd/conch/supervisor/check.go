@@ -31,14 +31,14 @@ func (s *supervisor) checkHandover(running context.Context) {
 	for range maxChecks {
 		var session admin.Death
 		select {
-		case session = <-s.book.opened:
+		case session = <-s.sessions.opened:
 		case <-running.Done():
 			return
 		}
 		err := s.tryHandover(running, session)
-		if err == errOtherCell && sleep(running, settleTime) && !s.book.has(session) {
+		if err == errOtherCell && sleep(running, settleTime) && !s.sessions.has(session) {
 			select {
-			case <-s.book.opened: // That session may have ended too, so wait for a new one.
+			case <-s.sessions.opened: // That session may have ended too, so wait for a new one.
 			default:
 			}
 			continue

@@ -85,7 +85,7 @@ func (s *supervisor) read(running context.Context, c *pacedConn) *page {
 		if err != nil && err != bufio.ErrBufferFull {
 			return p
 		}
-		s.book.record(p, line)
+		s.sessions.record(p, line)
 	}
 }
 

@@ -35,10 +35,10 @@ const (
 
 // supervisor is the state of one call of Run.
 type supervisor struct {
-	program *run.Program
-	book    *book
-	markers []string       // see child.Spec.MarkerVariables
-	tasks   sync.WaitGroup // they end when the program has ended
+	program  *run.Program
+	sessions *sessionRegistry
+	markers  []string       // see child.Spec.MarkerVariables
+	tasks    sync.WaitGroup // they end when the program has ended
 
 	connectMu sync.Mutex // Program.Connect is not safe for concurrent use
 }
@@ -55,13 +55,13 @@ func Run(ctx context.Context, a *run.Program, cmd []string) error {
 		return runAlone(path, cmd)
 	}
 	socket := listener.Addr().String()
-	s := &supervisor{program: a, book: newBook(), markers: []string{Variable + "=" + socket}}
+	s := &supervisor{program: a, sessions: newSessionRegistry(), markers: []string{Variable + "=" + socket}}
 	running, end := context.WithCancel(ctx)
 	wills := make(chan *child.Will)
 	s.tasks.Go(func() { s.updateWill(running, wills) })
 	s.tasks.Go(func() { s.checkHandover(running) })
 	if os.Getpid() == 1 {
-		s.tasks.Go(func() { child.ReapStrangers(running) })
+		s.tasks.Go(func() { child.ReapOrphans(running) })
 	}
 	signals, stop := child.ListenAsProgram()
 	defer stop()
@@ -82,7 +82,7 @@ func Run(ctx context.Context, a *run.Program, cmd []string) error {
 		return runAlone(path, cmd)
 	}
 	if !result.GaveUp && !result.GuardDied && len(result.Unstoppable) == 0 && !result.HadDaemonClient {
-		s.handOver(ctx, s.book.list(maxSessions), min(a.Timeout, exitTimeout))
+		s.handOver(ctx, s.sessions.list(maxSessions), min(a.Timeout, exitTimeout))
 	}
 	a.ReportLeftovers(cmd[0], result)
 	if result.Code == 0 {
@@ -95,23 +95,23 @@ func Run(ctx context.Context, a *run.Program, cmd []string) error {
 func (s *supervisor) updateWill(running context.Context, wills chan<- *child.Will) {
 	for ; running.Err() == nil; sleep(running, willInterval) {
 		select {
-		case <-s.book.changed:
+		case <-s.sessions.changed:
 		case <-running.Done():
 			return
 		}
 		select {
-		case wills <- s.program.NewWill(s.book.list(maxWillSessions)):
+		case wills <- s.program.NewWill(s.sessions.list(maxWillSessions)):
 		case <-running.Done():
 		}
 	}
 }
 
 // handleWorkerDeath ends the sessions of a process that has died while the program lives on. If the program ends first, they stay in the
-// book, and end with all others.
+// registry, and end with all others.
 func (s *supervisor) handleWorkerDeath(running context.Context, tree child.Tree, p *page) {
 	_, hadDaemonClient := tree.Orphans()
 	if hadDaemonClient { // The daemon's work outlasts its client, and also the program.
-		s.book.remove(p)
+		s.sessions.remove(p)
 		return
 	}
 	if !sleep(running, sdk.DefaultLockDelay) {
@@ -119,7 +119,7 @@ func (s *supervisor) handleWorkerDeath(running context.Context, tree child.Tree,
 	}
 	hasOrphans, _ := tree.Orphans()
 	if (!hasOrphans && s.handOver(running, p.appendTo(nil, maxSessions), s.program.Timeout)) || sleep(running, maxTTL) {
-		s.book.remove(p)
+		s.sessions.remove(p)
 	}
 }
 

@@ -76,7 +76,7 @@ func (c *Controller) Admit(ctx context.Context, t *Ticket, r Request) (service.I
 	call := r.Call
 	t.load, t.stream, t.size, t.quotas = c.load, r.Stream, r.Size, c.quotasOf(call.Caller)
 	t.tenant = c.inFlightTenant(t.quotas)
-	if e := c.load.add(t, call.Kind.Frees); e != nil {
+	if e := c.load.add(t, call.Kind.NeverShed); e != nil {
 		return service.Item{}, StepLoad, e
 	}
 	if r.Stream != nil && call.ID == 0 && !call.Kind.Unnumbered {

@@ -26,13 +26,13 @@ func (c *Controller) checkConnection(r Request) *api.Error {
 		return nil
 	}
 	call, demand := r.Call, clientport.LongLived
-	if q, mayWait := r.Message.(interface{ GetTry() bool }); call.Kind.Greets {
+	if q, mayWait := r.Message.(interface{ GetTry() bool }); call.Kind.IsHandshake {
 		demand = clientport.Handshake
 	} else if r.Stream == nil && (!mayWait || q.GetTry()) {
 		demand = clientport.ShortCall
 	}
 	p, needs := c.principal(call.Caller), call.Needs()
-	public := len(needs.Rights) == 0 && len(needs.Sessions) == 0 && !needs.Takes
+	public := len(needs.Needs) == 0 && len(needs.Sessions) == 0 && !needs.Acquires
 	if (public && p.LoginRequired()) || call.Denied() {
 		return nil // neither a request that anybody may send nor a denied request earns a slot
 	}
@@ -42,7 +42,7 @@ func (c *Controller) checkConnection(r Request) *api.Error {
 	err := conn.AcquireSlot(demand, connectionOwner(p, conn), func() bool {
 		return mayUseReserved(p, call.Caller, demand == clientport.Handshake || isAdministrative(needs))
 	})
-	if err == nil || call.Kind.Frees {
+	if err == nil || call.Kind.NeverShed {
 		return nil
 	}
 	return ConnectionLimitError(err)
@@ -73,16 +73,16 @@ func (c *Controller) AdmitConn(caller service.Caller, conn *clientport.Conn, dem
 // not enforced, a local administrator may use such a slot for an administrative request.
 func mayUseReserved(p service.Principal, caller service.Caller, adminRequest bool) bool {
 	if p.Mode.Enforced() {
-		return p.Held.May(rbac.ToAll(rbac.Cluster, rbac.Admin))
+		return p.Permissions.May(rbac.ToAll(rbac.Cluster, rbac.Admin))
 	}
-	return adminRequest && caller.Unproven() == nil
+	return adminRequest && caller.CheckLocal() == nil
 }
 
 // isAdministrative reports whether a request acquires nothing, and concerns only the cluster, its identities, or other clients'
 // locks and sessions.
 func isAdministrative(n machine.Access) bool {
-	return !n.Takes && !slices.ContainsFunc(n.Sessions, func(s machine.UsedSession) bool { return s.Others == 0 }) &&
-		!slices.ContainsFunc(n.Rights, func(r rbac.Need) bool {
+	return !n.Acquires && !slices.ContainsFunc(n.Sessions, func(s machine.UsedSession) bool { return s.Others == 0 }) &&
+		!slices.ContainsFunc(n.Needs, func(r rbac.Need) bool {
 			return r.Verb != rbac.Break && (r.Kind == rbac.Locks || r.Kind == rbac.Elections || r.Kind == rbac.Keys)
 		})
 }

@@ -82,7 +82,7 @@ func (c *Controller) checkRate(quotas *quotaChain, r Request) *api.Error {
 
 // isRateExempt reports whether a request is free of charge. It uses up the probe allowance for a probe.
 func (c *Controller) isRateExempt(quotas *quotaChain, r Request) bool {
-	if r.Call.Kind.Frees || r.Call.Kind.Greets {
+	if r.Call.Kind.NeverShed || r.Call.Kind.IsHandshake {
 		return true
 	}
 	probes := &quotas.mostSpecific().probes
@@ -104,9 +104,9 @@ func (c *Controller) isRateExempt(quotas *quotaChain, r Request) bool {
 // isAuthAdmin reports whether a caller may change all permissions. While authentication is disabled, local administrators may.
 func (c *Controller) isAuthAdmin(caller service.Caller) bool {
 	if p := c.principal(caller); p.Mode.Enabled() {
-		return p.Held.May(rbac.ToAll(rbac.Identities, rbac.Admin))
+		return p.Permissions.May(rbac.ToAll(rbac.Identities, rbac.Admin))
 	}
-	return caller.Unproven() == nil
+	return caller.CheckLocal() == nil
 }
 
 // setRate sets the allowed requests per second, which is also the burst size. 0 removes the limit.

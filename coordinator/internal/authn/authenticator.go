@@ -98,7 +98,9 @@ func (a *Authenticator) Principal(c service.Caller) service.Principal {
 }
 
 // Resolve returns the identity and the permissions that a caller's credential proves, even while authentication is disabled.
-func (a *Authenticator) Resolve(c *Caller) *service.Standing { return c.Under(a.Table(), a.Now()) }
+func (a *Authenticator) Resolve(c *Caller) *service.AuthInfo {
+	return c.Authenticate(a.Table(), a.Now())
+}
 
 // Authenticate checks the credential of a new stream or a unary call. Before it rejects a credential, it waits until this node has
 // caught up with the leader. It must not be called from the loop.
@@ -158,5 +160,5 @@ func (a *Authenticator) Allows(c *Caller, needs ...rbac.Need) bool {
 // ProvesPermissions reports whether a caller has a valid credential with the permissions, whether or not the cell enforces them.
 func (a *Authenticator) ProvesPermissions(c *Caller, needs []rbac.Need) bool {
 	s := a.Resolve(c)
-	return s.Rejection == nil && s.Identity != rbac.Anonymous && s.Held.Missing(needs) == nil
+	return s.Rejection == nil && s.Identity != rbac.Anonymous && s.Permissions.Missing(needs) == nil
 }

@@ -19,14 +19,14 @@ import (
 )
 
 // Caller is the sender of the requests on a stream or of a unary call, with the credentials that it has presented. Its identity
-// and permissions depend on the cell's permission table: see [Caller.Under]. It implements [service.Caller].
+// and permissions depend on the cell's permission table: see [Caller.Authenticate]. It implements [service.Caller].
 type Caller struct {
-	credential    atomic.Pointer[credential] // a stream can replace its credential; see Become
+	credential    atomic.Pointer[credential] // a stream can replace its credential; see ReplaceCredential
 	conn          *Conn                      // nil if the caller has no connection
 	local         *localAdminCheck           // nil for an internal caller
 	authenticator *Authenticator             // the authenticator that parsed the credential; nil if the caller is valid in all cells
 
-	cached atomic.Pointer[resolvedIdentity] // the last result of Under
+	cached atomic.Pointer[resolvedIdentity] // the last result of Authenticate
 }
 
 // credential is a parsed, immutable credential. It takes precedence over a client certificate.
@@ -43,9 +43,9 @@ type credential struct {
 // noCredential is the credential of clients that have presented none.
 var noCredential = &credential{}
 
-// resolvedIdentity is an immutable result of [Caller.Under], with the inputs on which the result depends.
+// resolvedIdentity is an immutable result of [Caller.Authenticate], with the inputs on which the result depends.
 type resolvedIdentity struct {
-	service.Standing
+	service.AuthInfo
 	table      *rbac.Table
 	credential *credential
 	validUntil int64 // cluster time at which the access token expires
@@ -102,27 +102,27 @@ func (c *Caller) current() *credential {
 // anonymous stands in for a nil caller.
 var anonymous = &Caller{}
 
-// Become implements [service.Caller].
-func (c *Caller) Become(next service.Caller) { c.credential.Store(next.(*Caller).current()) }
+// ReplaceCredential implements [service.Caller].
+func (c *Caller) ReplaceCredential(next service.Caller) { c.credential.Store(next.(*Caller).current()) }
 
-// Under implements [service.Caller].
-func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
+// Authenticate implements [service.Caller].
+func (c *Caller) Authenticate(t *rbac.Table, now int64) *service.AuthInfo {
 	if c == nil {
 		c = anonymous
 	}
 	cred := c.current()
 	if s := c.cached.Load(); s != nil && s.table == t && s.credential == cred && now < s.validUntil &&
 		!c.conn.certExpired() && !cred.jwt.Expired() {
-		return &s.Standing
+		return &s.AuthInfo
 	}
 	s := &resolvedIdentity{table: t, credential: cred, validUntil: math.MaxInt64}
 	s.Identity, s.Credential, s.Rejection = c.identify(cred, t, now)
-	s.Held = cred.internalPermissions
-	if s.Held == nil {
-		s.Held = t.EffectivePermissions(s.Identity)
+	s.Permissions = cred.internalPermissions
+	if s.Permissions == nil {
+		s.Permissions = t.EffectivePermissions(s.Identity)
 	}
-	s.Shows = cred != noCredential
-	s.Certified = s.Rejection == nil && !s.Shows && s.Identity != rbac.Anonymous && !c.ControlsNode()
+	s.HasCredential = cred != noCredential
+	s.Certified = s.Rejection == nil && !s.HasCredential && s.Identity != rbac.Anonymous && !c.ControlsNode()
 	if cred.jwt != nil {
 		s.Expires = cred.jwt.Expires.UnixMilli()
 	}
@@ -136,7 +136,7 @@ func (c *Caller) Under(t *rbac.Table, now int64) *service.Standing {
 		}
 	}
 	c.cached.Store(s)
-	return &s.Standing
+	return &s.AuthInfo
 }
 
 // Host implements [service.Caller].

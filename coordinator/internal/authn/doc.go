@@ -11,5 +11,5 @@
 //     leader, because the credential or the permission may be new.
 //
 // Before a cell has an administrator, a client may instead prove that it can read the node's data directory: see
-// [Caller.Unproven].
+// [Caller.CheckLocal].
 package authn

@@ -29,9 +29,9 @@ type localAdminCheck struct {
 	ownMachine ownMachineCheck
 }
 
-// Unproven returns the reason why the caller does not count as a local administrator, or nil if it does. The cluster secret
-// counts as much as the data directory. Unproven implements [service.Caller].
-func (c *Caller) Unproven() error {
+// CheckLocal returns the reason why the caller does not count as a local administrator, or nil if it does. The cluster secret
+// counts as much as the data directory. CheckLocal implements [service.Caller].
+func (c *Caller) CheckLocal() error {
 	if c == nil {
 		c = anonymous
 	}

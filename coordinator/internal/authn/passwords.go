@@ -47,8 +47,8 @@ func NewPasswords(auth *Authenticator, slots HashSlots) *Passwords {
 // Random implements [service.Secrets].
 func (*Passwords) Random(b []byte) { _, _ = rand.Read(b) } // rand.Read cannot fail
 
-// Showing implements [service.Secrets].
-func (p *Passwords) Showing(old service.Caller, credential string) service.Caller {
+// WithCredential implements [service.Secrets].
+func (p *Passwords) WithCredential(old service.Caller, credential string) service.Caller {
 	next := &Caller{conn: old.(*Caller).conn, local: old.(*Caller).local}
 	next.credential.Store(p.auth.parse(context.Background(), credential))
 	return next
@@ -70,8 +70,8 @@ func (p *Passwords) Compare(c *service.Call, known *rbac.Password, text string, 
 	})
 }
 
-// Answer implements [service.Secrets].
-func (p *Passwords) Answer(c *service.Call, r *api.Response, wrong bool) {
+// RespondToLogin implements [service.Secrets].
+func (p *Passwords) RespondToLogin(c *service.Call, r *api.Response, wrong bool) {
 	from, _ := c.Address.(net.Addr)
 	if wrong {
 		p.throttle.noteFailure(from)

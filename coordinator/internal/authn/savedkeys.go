@@ -48,7 +48,7 @@ func (a *Authenticator) SaveIssuerKeysIn(filesystem disk.FS, dir string) {
 
 // fileOf returns the issuer's file. Its name depends on the settings that determine the keys, so a changed issuer has no saved keys.
 func (s *savedKeys) fileOf(issuer *rbac.Issuer) string {
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", issuer.Name, issuer.URL, issuer.KeysURL, issuer.Authorities))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", issuer.Name, issuer.URL, issuer.KeysURL, issuer.CACerts))
 	return path.Join(s.dir, fmt.Sprintf("issuer-%x.json", hash[:16]))
 }
 

@@ -25,7 +25,7 @@ type usageRecorder struct {
 }
 
 // recordUse remembers that a caller has used its access token, if it has one. Any goroutine may call it.
-func (u *usageRecorder) recordUse(c service.Caller, s *service.Standing) {
+func (u *usageRecorder) recordUse(c service.Caller, s *service.AuthInfo) {
 	if s.Credential == "" {
 		return
 	}
@@ -49,7 +49,7 @@ func (u *usageRecorder) flush() {
 	m := u.loop.Cell.Machine()
 	if hour := machine.HourOf(u.loop.Cell.WallMillis()); hour != u.lastRecordedHour {
 		u.lastRecordedHour = hour
-		u.loop.Service.Callers(func(c service.Caller) { u.recordUse(c, c.Under(m.Rights(), int64(m.Now()))) })
+		u.loop.Service.Callers(func(c service.Caller) { u.recordUse(c, c.Authenticate(m.PermissionTable(), int64(m.Now()))) })
 	}
 	if u.writing {
 		return

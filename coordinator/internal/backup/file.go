@@ -41,7 +41,7 @@ func Describe(m *machine.Machine, cluster, cell, node string) BackupInfo {
 	index, term := m.Applied()
 	return BackupInfo{
 		Cluster: cluster, Cell: cell, Node: node, Time: time.Now().UTC().Truncate(time.Millisecond),
-		Level: int(m.Level()), Revision: m.Store().Revision(), Token: uint64(m.Token()), Term: term, Index: index,
+		Level: int(m.Level()), Revision: m.Store().Revision(), Token: uint64(m.LastToken()), Term: term, Index: index,
 	}
 }
 
@@ -142,10 +142,10 @@ func (b *Backup) loadState(r *snapshot.Reader) error {
 	if _, err := io.Copy(io.Discard, r); err != nil { // the file's checksum is verified at its end
 		return err
 	}
-	if m.Store().Revision() != b.Revision || uint64(m.Token()) != b.Token {
+	if m.Store().Revision() != b.Revision || uint64(m.LastToken()) != b.Token {
 		return fmt.Errorf(
 			"the backup is corrupt: its header says revision %d and fencing token %d, but its data has revision %d and token %d",
-			b.Revision, b.Token, m.Store().Revision(), m.Token())
+			b.Revision, b.Token, m.Store().Revision(), m.LastToken())
 	}
 	if err := m.Check(); err != nil {
 		return fmt.Errorf("the data in the file is inconsistent: %w", err)
@@ -158,7 +158,7 @@ func (b *Backup) loadState(r *snapshot.Reader) error {
 func (b *Backup) computeStats() {
 	m := b.machine
 	b.StateBytes, b.Keys, b.Sessions = m.Store().Bytes(), int(m.Store().Len(store.Keys)), m.Sessions().Len()
-	b.Locks, b.Waiters, b.Elections = m.Locks().Locked(), m.Locks().Waiting(), m.Elections().Led()
+	b.Locks, b.Waiters, b.Elections = m.Locks().LockedCount(), m.Locks().WaitingCount(), m.Elections().LedCount()
 	var longest sessions.Duration
 	for _, s := range m.SessionsAfter(0, b.Sessions) {
 		longest = max(longest, s.TTL)

@@ -113,7 +113,7 @@ func TestSmallBackupRestoresSameStateAndLockHistoryAsFullBackup(t *testing.T) {
 		return m.Renew(machine.Renewal{CellIncarnation: 7, Millis: drawnMillis + 1000})
 	}
 	initCell := func(m *machine.Machine) error {
-		origin := machine.Origin{CellIncarnation: 7, Began: drawnMillis + 1000, Level: m.Level()}
+		origin := machine.Origin{CellIncarnation: 7, CreatedMillis: drawnMillis + 1000, Level: m.Level()}
 		return m.InitFromBackup(&machine.CellRow{Name: "c", Origin: origin})
 	}
 	ways := []struct {

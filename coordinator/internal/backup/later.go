@@ -14,16 +14,16 @@ type Access struct {
 	file        string
 	info        BackupInfo
 	incarnation uint64
-	rights      *rbac.Table
+	permissions *rbac.Table
 }
 
 // Access returns the access control of a backup that was read from the named file.
 func (b *Backup) Access(file string) *Access {
-	return &Access{file: file, info: b.BackupInfo, incarnation: b.Incarnation(), rights: b.machine.Rights()}
+	return &Access{file: file, info: b.BackupInfo, incarnation: b.Incarnation(), permissions: b.machine.PermissionTable()}
 }
 
 // HasAccessControl reports whether the backup has any record of access control.
-func (b *Backup) HasAccessControl() bool { return b.machine.Rights() != nil }
+func (b *Backup) HasAccessControl() bool { return b.machine.PermissionTable() != nil }
 
 // Incarnation returns the ID that the cell got when it was last created, restored or recovered.
 func (b *Backup) Incarnation() uint64 { return b.machine.CellIncarnation() }
@@ -54,8 +54,8 @@ func (cfg RestoreConfig) withdrawnSince(b *Backup) ([]rbac.Change, *LaterBackup)
 	if a == nil {
 		return nil, nil
 	}
-	rights := b.machine.Rights()
-	changes, later := rights.WithdrawnIn(a.rights), &LaterBackup{File: a.file, Time: a.info.Time, Withdrawn: []string{}}
+	rights := b.machine.PermissionTable()
+	changes, later := rights.WithdrawnIn(a.permissions), &LaterBackup{File: a.file, Time: a.info.Time, Withdrawn: []string{}}
 	for _, c := range changes {
 		later.Withdrawn = append(later.Withdrawn, describeWithdrawal(c))
 	}

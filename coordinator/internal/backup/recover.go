@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// KeptDir is the subdirectory of a data directory that preserves the data from before a recovery.
-	KeptDir = "before-recovery"
+	// PreRecoveryDir is the subdirectory of a data directory that preserves the data from before a recovery.
+	PreRecoveryDir = "before-recovery"
 	// identityFile names the node that owns a data directory. A node does not start on existing data without this file.
 	identityFile = "identity"
 )
@@ -83,7 +83,7 @@ func ReadSurvivor(cfg RestoreConfig) (*Survivor, error) {
 		}
 		s.Cells = append(s.Cells, row.Name)
 		_, err := raftnode.FindIncarnation(cfg.DataDir, row.Name)
-		if err == nil && checkNoEarlierRecovery(cfg.DataDir, KeptFile(row.Name)) == nil {
+		if err == nil && checkNoEarlierRecovery(cfg.DataDir, PreRecoveryFile(row.Name)) == nil {
 			s.Hosted = append(s.Hosted, HostedCell{row.Name, machine.SeatNodeNames(row.Wanted)})
 		}
 	}
@@ -106,8 +106,8 @@ func (s *Survivor) setMembers(members []raftnode.Member) {
 	s.Members, s.Voters = slices.Compact(slices.Sorted(slices.Values(s.Members))), slices.Compact(slices.Sorted(slices.Values(s.Voters)))
 }
 
-// KeptFile returns the path, within a data directory, of the backup that an in-place recovery saves of a cell.
-func KeptFile(cell string) string { return filepath.Join(KeptDir, cell+".snapshot") }
+// PreRecoveryFile returns the path, within a data directory, of the backup that an in-place recovery saves of a cell.
+func PreRecoveryFile(cell string) string { return filepath.Join(PreRecoveryDir, cell+".snapshot") }
 
 // checkNoEarlierRecovery returns an error if an earlier recovery has left a file or directory of this name.
 func checkNoEarlierRecovery(dir, name string) error {
@@ -119,13 +119,13 @@ func checkNoEarlierRecovery(dir, name string) error {
 }
 
 // Recover makes the node the only member of a new cell with the same keys, as [Backup.Restore] does. Writes that only the lost
-// nodes had are gone. The old data is preserved in KeptDir.
+// nodes had are gone. The old data is preserved in PreRecoveryDir.
 func (s *Survivor) Recover() (Restored, error) {
 	dir := s.cfg.DataDir
 	if s.Cell != machine.DefaultCell || len(s.Cells) > 0 {
 		return s.recoverInPlace()
 	}
-	if err := checkNoEarlierRecovery(dir, KeptDir); err != nil {
+	if err := checkNoEarlierRecovery(dir, PreRecoveryDir); err != nil {
 		return Restored{}, err
 	}
 	cfg := s.cfg
@@ -137,18 +137,18 @@ func (s *Survivor) Recover() (Restored, error) {
 	if err != nil {
 		return r, errors.Join(err, os.RemoveAll(cfg.DataDir))
 	}
-	if err := (disk.OS{}).MkdirAll(filepath.Join(dir, KeptDir)); err != nil {
+	if err := (disk.OS{}).MkdirAll(filepath.Join(dir, PreRecoveryDir)); err != nil {
 		return r, err
 	}
 	return r, finishRecovery(dir)
 }
 
-// recoverInPlace recovers one cell without touching the node's other cells, and saves a backup of the old state in [KeptFile].
+// recoverInPlace recovers one cell without touching the node's other cells, and saves a backup of the old state in [PreRecoveryFile].
 // The other members of the default cell become learners, and receive the new state when they reconnect. For other cells, see
 // [ReadCellSurvivor].
 func (s *Survivor) recoverInPlace() (Restored, error) {
 	cfg := s.cfg
-	if err := cmp.Or(checkNoEarlierRecovery(cfg.DataDir, KeptFile(s.Cell)), cfg.Check()); err != nil {
+	if err := cmp.Or(checkNoEarlierRecovery(cfg.DataDir, PreRecoveryFile(s.Cell)), cfg.Check()); err != nil {
 		return Restored{}, err
 	}
 	var old bytes.Buffer
@@ -159,10 +159,10 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 	if err != nil {
 		return Restored{}, err
 	}
-	if err := (disk.OS{}).MkdirAll(filepath.Join(cfg.DataDir, KeptDir)); err != nil {
+	if err := (disk.OS{}).MkdirAll(filepath.Join(cfg.DataDir, PreRecoveryDir)); err != nil {
 		return Restored{}, err
 	}
-	if err := datadir.ReplaceFile(disk.OS{}, filepath.Join(cfg.DataDir, KeptFile(s.Cell)), old.Bytes()); err != nil {
+	if err := datadir.ReplaceFile(disk.OS{}, filepath.Join(cfg.DataDir, PreRecoveryFile(s.Cell)), old.Bytes()); err != nil {
 		return Restored{}, err
 	}
 	if err := datadir.MarkRestored(disk.OS{}, cfg.DataDir, cfg.Cluster, s.Cell); err != nil {
@@ -199,7 +199,7 @@ func finishRecovery(dir string) error {
 	if _, err := folder.Lstat(filepath.Join(raftnode.RecoveredDir, identityFile)); err != nil {
 		return nil // no complete recovered data exists
 	}
-	if _, err := folder.Lstat(KeptDir); err != nil {
+	if _, err := folder.Lstat(PreRecoveryDir); err != nil {
 		return nil // the replacement has not started
 	}
 	lock, err := disk.OS{}.Lock(filepath.Join(dir, lockFile))
@@ -209,8 +209,8 @@ func finishRecovery(dir string) error {
 	defer lock.Close()
 	// 1. Move the old data away, the identity file first, so that no node can start in between.
 	// The cells directory moves last, so if it has moved, the remaining files are new.
-	if _, err := folder.Lstat(filepath.Join(KeptDir, datadir.CellsDir)); err != nil {
-		if err := moveEntries(folder, ".", KeptDir, identityFile, datadir.CellsDir); err != nil {
+	if _, err := folder.Lstat(filepath.Join(PreRecoveryDir, datadir.CellsDir)); err != nil {
+		if err := moveEntries(folder, ".", PreRecoveryDir, identityFile, datadir.CellsDir); err != nil {
 			return err
 		}
 	}
@@ -239,7 +239,7 @@ func moveEntries(folder *os.Root, from, to, first, last string) error {
 	}
 	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, e := range entries {
-		if slices.Contains([]string{lockFile, lostAndFound, localsocket.DirName, raftnode.RecoveredDir, KeptDir}, e.Name()) {
+		if slices.Contains([]string{lockFile, lostAndFound, localsocket.DirName, raftnode.RecoveredDir, PreRecoveryDir}, e.Name()) {
 			continue
 		}
 		if err := folder.Rename(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {

@@ -33,7 +33,7 @@ func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 		dir := t.TempDir()
 		write(dir, old)
 		write(filepath.Join(dir, raftnode.RecoveredDir), fresh)
-		must(os.Mkdir(filepath.Join(dir, KeptDir), 0o700))
+		must(os.Mkdir(filepath.Join(dir, PreRecoveryDir), 0o700))
 		// Perform the renames in order, up to the simulated crash.
 		done := true
 		for i, name := range []string{"identity", "boot", "peers", "cells", "+cells", "+identity"} {
@@ -41,7 +41,7 @@ func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 				done = false
 				break
 			}
-			from, to := filepath.Join(dir, name), filepath.Join(dir, KeptDir, name)
+			from, to := filepath.Join(dir, name), filepath.Join(dir, PreRecoveryDir, name)
 			if new, ok := strings.CutPrefix(name, "+"); ok {
 				from, to = filepath.Join(dir, raftnode.RecoveredDir, new), filepath.Join(dir, new)
 			}
@@ -60,8 +60,8 @@ func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 		}
 		must(finishRecovery(dir))
 		for name, want := range map[string]string{
-			"identity": "new", "cells/log": "new", KeptDir + "/identity": "old", KeptDir + "/peers": "old",
-			KeptDir + "/boot": "old", KeptDir + "/cells/log": "old",
+			"identity": "new", "cells/log": "new", PreRecoveryDir + "/identity": "old", PreRecoveryDir + "/peers": "old",
+			PreRecoveryDir + "/boot": "old", PreRecoveryDir + "/cells/log": "old",
 		} {
 			if b, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(b) != want {
 				t.Errorf("resumed after %d renames: reading %s returned %q and the error %v, want %q and no error",

@@ -101,7 +101,7 @@ type AccessToken struct {
 
 // validAccessTokens lists the access tokens that m accepts.
 func validAccessTokens(m *machine.Machine) (list []AccessToken) {
-	t := m.Rights()
+	t := m.PermissionTable()
 	t.Each(rbac.KeyCredential, "", func(_ string, x rbac.Item) bool {
 		if c := x.(*rbac.Credential); t.Valid(c.Identity, c.ID, int64(m.Now())) {
 			list = append(list, AccessToken{c.ID, c.Identity})
@@ -202,10 +202,10 @@ func describeRestored(m *machine.Machine, cfg RestoreConfig, dueJobs []string) R
 		Cluster:      cfg.Cluster,
 		Name:         cfg.Name,
 		Revision:     m.Store().Revision(),
-		Token:        uint64(m.Token()),
+		Token:        uint64(m.LastToken()),
 		Keys:         int(m.Store().Len(store.Keys)),
 		AccessTokens: validAccessTokens(m),
 		DueJobs:      dueJobs,
-		Judges:       m.Rights().Mode().Enabled(),
+		Judges:       m.PermissionTable().Mode().Enabled(),
 	}
 }

@@ -70,13 +70,13 @@ func (b *Backup) export(cfg RestoreConfig, r machine.Renewal, out io.Writer) (Re
 	if err != nil {
 		return RestoredCell{}, err
 	}
-	c := RestoredCell{Name: b.Cell, Authenticates: m.Rights().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs}
+	c := RestoredCell{Name: b.Cell, Authenticates: m.PermissionTable().Mode().Enabled(), LongestHold: b.LongestHold, DueJobs: dueJobs}
 	c.LaterBackup = later
 	if r.Administrator == nil {
 		c.AccessTokens = validAccessTokens(m)
 	}
 	info := b.BackupInfo
-	info.Level, info.Revision, info.Token = int(m.Level()), m.Store().Revision(), uint64(m.Token())
+	info.Level, info.Revision, info.Token = int(m.Level()), m.Store().Revision(), uint64(m.LastToken())
 	return c, writeBackup(m, info, out)
 }
 
@@ -100,7 +100,7 @@ func (r *cellRestore) restoreCells(m *machine.Machine, node machine.Node, next f
 		if err != nil {
 			return err
 		}
-		err = r.storeUpload(b, m.Wall())
+		err = r.storeUpload(b, m.WallMillis())
 		b.Close()
 		if err != nil {
 			return err
@@ -144,7 +144,7 @@ func (r *cellRestore) storeUpload(b *Backup, millis int64) error {
 	r.cells = append(r.cells, cell)
 	r.saved = append(r.saved, machine.SavedCell{
 		Row: row, Backup: id, Level: m.Level(), Settings: m.Store().Settings(), Above: max(r.cfg.Above, m.MinCounterAfterRestore(millis)),
-		Adopt: r.cfg.Administrator == nil && row.Adoptions > m.Adopted(),
+		Adopt: r.cfg.Administrator == nil && row.Adoptions > m.LastAdoption(),
 	})
 	return nil
 }

@@ -73,9 +73,9 @@ func (s *Source) Sweep(maxPinnedBytes int64) {
 		switch {
 		case b.ctx.Err() != nil:
 			b.abort(context.Cause(b.ctx))
-		case b.snapshot.Held() > maxPinnedBytes:
+		case b.snapshot.PreimageBytes() > maxPinnedBytes:
 			b.abort(fmt.Errorf("backup aborted: %d MiB of data changed before the client read it (limit %d MiB): "+
-				"read the backup faster, or retry when there are fewer writes", b.snapshot.Held()>>20, maxPinnedBytes>>20))
+				"read the backup faster, or retry when there are fewer writes", b.snapshot.PreimageBytes()>>20, maxPinnedBytes>>20))
 		}
 	}
 }

@@ -34,7 +34,7 @@ func Administrators(dir, cell string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.Machine().Rights().Administrators(), nil
+	return c.Machine().PermissionTable().Administrators(), nil
 }
 
 // checkCluster returns an error unless a data directory belongs to the named cluster.

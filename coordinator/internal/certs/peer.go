@@ -36,9 +36,9 @@ func (c PeerVerifier) Verify(id raftnode.NodeID, address string, state tls.Conne
 	return c.verifyHost(node.Name, cmp.Or(address, node.Address), state.PeerCertificates)
 }
 
-// VerifyAsker accepts the certificate of a node that is not a peer yet if the certificate has that node's URI. A certificate without
+// VerifyRequester accepts the certificate of a node that is not a peer yet if the certificate has that node's URI. A certificate without
 // node URIs must be valid for one of the addresses, which the caller already trusts.
-func (c PeerVerifier) VerifyAsker(name string, addresses []string, state tls.ConnectionState) error {
+func (c PeerVerifier) VerifyRequester(name string, addresses []string, state tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
 		return errors.New("the peer presented no certificate")
 	}

@@ -13,5 +13,5 @@
 // often reaches several nodes, and their state in memory is then the best copy. The monitor does not verify whole files. The
 // checksums of the log and the snapshots do that when a file is read.
 //
-// A [Board] holds the reports of the other nodes.
+// A [Registry] holds the reports of the other nodes.
 package damage

@@ -177,7 +177,7 @@ func failureOf(term locks.Tenure, leader *elections.Leader, now sessions.Time, n
 		return "the maximum time as leader expired", true
 	case term.Ended == locks.Expired:
 		lasted := time.Duration(nowMillis-leader.Since) * time.Millisecond
-		outage := lasted - time.Duration((now-leader.Began)/sessions.Millisecond)*time.Millisecond
+		outage := lasted - time.Duration((now-leader.ElectedAt)/sessions.Millisecond)*time.Millisecond
 		return crashCause, lasted < healthyTerm && outage < minOutage
 	}
 	return ReportedFailure(term)

@@ -47,8 +47,8 @@ func Encoding(f func() error) error {
 	return f()
 }
 
-// Answer writes m as the body of an HTTP response.
-func (j JSON) Answer(w http.ResponseWriter, m proto.Message) {
+// Respond writes m as the body of an HTTP response.
+func (j JSON) Respond(w http.ResponseWriter, m proto.Message) {
 	w.Header().Set("Content-Type", "application/json")
 	err := j.Write(w, m)
 	if err == nil {

@@ -17,7 +17,7 @@ import (
 
 // Host is the part of [raftnode.Host] that membership changes use.
 type Host interface {
-	Known(id raftnode.NodeID) raftnode.Member
+	LookUpNode(id raftnode.NodeID) raftnode.Member
 	AddressOf(m raftnode.Member) string
 	Invite(ctx context.Context, group raftnode.GroupID, in raftnode.Invitation) (raftnode.Member, error)
 }
@@ -105,7 +105,7 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 		}
 		address := q.GetPeer()
 		if address == "" {
-			address = mgr.host.Known(voter.ID).Address
+			address = mgr.host.LookUpNode(voter.ID).Address
 		}
 		return mgr.addLearner(ctx, q, learner, address, level)
 	case api.MemberChange_PROMOTE_MEMBER:

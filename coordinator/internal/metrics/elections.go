@@ -33,7 +33,7 @@ func readElections(m *machine.Machine, from string) (list []electionValues) {
 	m.Store().Visit(store.Query{Space: store.Elections, Key: from, End: store.Everything}, func(rec store.Record) bool {
 		v := electionValues{name: strings.Clone(rec.Key)}
 		if e := m.Elections().Get(locks.Name(rec.Key)); e != nil {
-			v.hasLeader, v.candidates = e.Leader() != nil, e.Waiting()
+			v.hasLeader, v.candidates = e.Leader() != nil, e.WaitingCount()
 		} else if r, err := elections.ReadRecord([]byte(rec.Value)); err == nil {
 			v.isRemoved = r.Removed()
 		}

@@ -45,7 +45,7 @@ func newLockHistograms() *lockHistograms {
 
 // observe records the wait time of a granted claim, or the hold time of a claim that has ended.
 func (t *lockHistograms) observe(at locks.Step, c *locks.Claim, why locks.EndReason) {
-	of := t.forName(string(c.First()))
+	of := t.forName(string(c.FirstName()))
 	if why == locks.NotEnded {
 		of.wait.Observe(millisToSeconds(at.Millis - c.Queued))
 	} else if !c.IsCached() { // the hold time of a cached lock includes idle time

@@ -76,7 +76,7 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	put("conch_connections", float64(s.ClientPort.Connections))
 	put("conch_connections_accepted_total", float64(s.ClientPort.Accepted))
 	put("conch_connections_limited_total", float64(s.ClientPort.Limited))
-	put("conch_connections_crowded_out_total", float64(s.ClientPort.CrowdedOut))
+	put("conch_connections_crowded_out_total", float64(s.ClientPort.EvictedForMemory))
 	put("conch_idle_connections_evicted_total", float64(s.IdleEvictions))
 	put("conch_accept_failures_total", float64(s.ClientPort.Failures))
 	put("conch_client_received_bytes_total", float64(s.ClientPort.Received))

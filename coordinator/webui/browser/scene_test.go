@@ -251,14 +251,14 @@ func (s *demoCluster) serveUI() string {
 	})
 	webui.New(webui.Config{
 		Cluster: "production", Do: do, Jobs: jobs,
-		Machine: func() *machine.Machine { return s.m },
-		Status:  func(bool) *api.StatusResponse { return sampleStatus(s.m, endpoint) },
-		Part:    func(*http.Request) *webui.Part { return nil },
-		See:     func(*http.Request, string) *api.Error { return nil },
-		Shows:   func(*http.Request, string) bool { return true },
-		Offers:  func(*http.Request, string) bool { return true },
-		May:     func(*http.Request, webui.Action, string) bool { return true },
-		Who:     func(*http.Request) string { return "ann" }, Context: s.t.Context(),
+		Machine:  func() *machine.Machine { return s.m },
+		Status:   func(bool) *api.StatusResponse { return sampleStatus(s.m, endpoint) },
+		Part:     func(*http.Request) *webui.Part { return nil },
+		See:      func(*http.Request, string) *api.Error { return nil },
+		MayView:  func(*http.Request, string) bool { return true },
+		Offers:   func(*http.Request, string) bool { return true },
+		May:      func(*http.Request, webui.Action, string) bool { return true },
+		Identity: func(*http.Request) string { return "ann" }, Context: s.t.Context(),
 	}).Register(mux)
 	mux.HandleFunc("POST /conch.v1.Conch/LockHistory", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Name string }

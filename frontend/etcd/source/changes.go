@@ -30,8 +30,8 @@ type Follow struct {
 	After int64 // changes after this revision are read
 	// Each receives events in order, in whole revisions, and with their previous values.
 	Each func([]*mvccpb.Event) error
-	// Away is called with an error that wraps ErrAway when etcd stops responding. It may be nil.
-	Away func(error)
+	// OnUnreachable is called with an error that wraps ErrUnreachable when etcd stops responding. It may be nil.
+	OnUnreachable func(error)
 }
 
 // Changes streams changes until last is cancelled, and then reads everything that was written up to that moment. It reconnects
@@ -89,8 +89,8 @@ func (c *changeReader) run(ctx context.Context) error {
 			return unreachableError(err)
 		default:
 			silent = silent && c.lastResponseAt.Before(began)
-			if !silent && c.Away != nil {
-				c.Away(unreachableError(err))
+			if !silent && c.OnUnreachable != nil {
+				c.OnUnreachable(unreachableError(err))
 			}
 			silent = true
 		}

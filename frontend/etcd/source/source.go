@@ -130,15 +130,15 @@ func (e *Etcd) readRange(ctx context.Context, q *pb.RangeRequest) (*pb.RangeResp
 	}
 }
 
-// ErrAway means that etcd is unreachable or does not respond.
-var ErrAway = errors.New("etcd does not respond")
+// ErrUnreachable means that etcd is unreachable or does not respond.
+var ErrUnreachable = errors.New("etcd does not respond")
 
 // errSilent means that the connection is open but etcd sends nothing.
 var errSilent = status.Error(codes.Unavailable, "the connection is silent")
 
-// unreachableError wraps the error of a call that got no response in ErrAway.
+// unreachableError wraps the error of a call that got no response in ErrUnreachable.
 func unreachableError(err error) error {
-	return fmt.Errorf("%w: %s", ErrAway, status.Convert(err).Message())
+	return fmt.Errorf("%w: %s", ErrUnreachable, status.Convert(err).Message())
 }
 
 // Range is the set of keys with a common prefix. The empty prefix selects all keys.

@@ -98,26 +98,26 @@ type Start struct {
 
 // Step holds the messages to send after a client request or an update from the cell.
 type Step struct {
-	Tell    []*pb.WatchResponse // responses for the client, in order; their headers contain only the revision
-	Start   *Start              // a watch to create in the cell, or nil
-	Stop    []uint64            // the cell's IDs of the watches to cancel
-	Confirm bool                // request a progress report for all watches from the cell
+	Responses []*pb.WatchResponse // responses for the client, in order; their headers contain only the revision
+	Start     *Start              // a watch to create in the cell, or nil
+	Stop      []uint64            // the cell's IDs of the watches to cancel
+	Confirm   bool                // request a progress report for all watches from the cell
 }
 
 func (out *Step) addResponse(revision uint64, r *pb.WatchResponse) {
 	r.Header = &pb.ResponseHeader{Revision: int64(revision)}
-	out.Tell = append(out.Tell, r)
+	out.Responses = append(out.Responses, r)
 }
 
 // Busy reports whether the client's next request must wait for an update from the cell.
 func (s *Stream) Busy() bool { return s.pendingCreate != nil || s.fragmenting != nil }
 
-// Held returns the size in bytes of the buffered events of incomplete revisions.
-func (s *Stream) Held() int { return s.bufferedBytes }
+// BufferedBytes returns the size in bytes of the buffered events of incomplete revisions.
+func (s *Stream) BufferedBytes() int { return s.bufferedBytes }
 
-// Ask processes a client request, and returns the messages to send. now is the node's latest revision. The stream must not be
+// HandleRequest processes a client request, and returns the messages to send. now is the node's latest revision. The stream must not be
 // busy.
-func (s *Stream) Ask(r *pb.WatchRequest, now uint64) (out Step) {
+func (s *Stream) HandleRequest(r *pb.WatchRequest, now uint64) (out Step) {
 	switch r := r.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
 		s.createWatch(&out, r.CreateRequest, now)

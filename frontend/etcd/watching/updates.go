@@ -21,8 +21,8 @@ type End struct {
 	Compacted uint64 // the oldest available revision, if the watch needs compacted history; otherwise 0
 }
 
-// Hear processes updates from the cell in order, and returns the messages to send. now is the node's latest revision.
-func (s *Stream) Hear(list []Update, now uint64) (out Step) {
+// HandleUpdates processes updates from the cell in order, and returns the messages to send. now is the node's latest revision.
+func (s *Stream) HandleUpdates(list []Update, now uint64) (out Step) {
 	for i := range list {
 		s.handleUpdate(&out, &list[i], now)
 	}

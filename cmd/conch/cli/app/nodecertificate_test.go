@@ -14,8 +14,8 @@ import (
 
 func TestCommandIgnoresInheritedNodeCertificateUnlessItIsTheCredential(t *testing.T) {
 	t.Chdir(t.TempDir())
-	nodes, nodesErr := certificates.OpenAuthority(".", "nodes", time.Now())
-	clients, clientsErr := certificates.OpenAuthority(".", "clients", time.Now())
+	nodes, nodesErr := certificates.OpenCA(".", "nodes", time.Now())
+	clients, clientsErr := certificates.OpenCA(".", "clients", time.Now())
 	if err := errors.Join(nodesErr, clientsErr); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestBesideSecretOnlyPeerCacertAddsCAsForNodes(t *testing.T) {
 	t.Chdir(t.TempDir())
-	company, err := certificates.OpenAuthority(".", "company", time.Now())
+	company, err := certificates.OpenCA(".", "company", time.Now())
 	if err == nil {
 		err = company.IssueNode("conch", "n1", []string{"locks.example"}, time.Hour)
 	}

@@ -73,10 +73,10 @@ func (r *accessRequest) newGrant(p policy, holders credentialHolders) (*admin.Ro
 	permanent := slices.DeleteFunc(slices.Clone(applied), func(g admin.RoleGrant) bool { return g.Expires != nil })
 	switch {
 	case slices.ContainsFunc(own, func(g admin.RoleGrant) bool { return !p.covers([]admin.RoleGrant{wanted}, g) }):
-		return nil, r.refuse(p, holders, wanted, "every URL of %s has %s, which is more than you ask for",
+		return nil, r.reject(p, holders, wanted, "every URL of %s has %s, which is more than you ask for",
 			describeRoles(own), "for another URL with all of that", shellcmd.Format("conch access %s", r.identity)+r.urlFlags())
 	case inUse && !p.covers(permanent, wanted):
-		return nil, r.refuse(p, holders, wanted, "%s already has a credential, which would also get %s without an end",
+		return nil, r.reject(p, holders, wanted, "%s already has a credential, which would also get %s without an end",
 			describeRoles([]admin.RoleGrant{wanted}), "to give the role to all its credentials",
 			shellcmd.Format("conch auth grant add %s %s", wanted.Role, r.identity)+pathFlag(wanted)+r.lifetimeFlag())
 	case inUse || slices.ContainsFunc(own, func(g admin.RoleGrant) bool { return isSameGrant(g, wanted) }):
@@ -104,9 +104,9 @@ func (r *accessRequest) requestedGrant() (admin.RoleGrant, error) {
 	return grant, err
 }
 
-// refuse returns the error for a request that would give some credential more than was asked for. cause formats the identity and the
+// reject returns the error for a request that would give some credential more than was asked for. cause formats the identity and the
 // roles. The error suggests a new identity, and the command for the user's other possible purpose.
-func (r *accessRequest) refuse(p policy, holders credentialHolders, wanted admin.RoleGrant, cause, roles, purpose, command string) error {
+func (r *accessRequest) reject(p policy, holders credentialHolders, wanted admin.RoleGrant, cause, roles, purpose, command string) error {
 	if p.findRole(wanted.Role) == nil {
 		return fmt.Errorf("role %s not found: list the roles with conch auth role ls", app.Quote(wanted.Role))
 	}

@@ -172,11 +172,11 @@ func (c certsToCreate) create(now time.Time) (made []string, err error) {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return nil, err
 	}
-	nodes, err := certificates.OpenAuthority(c.dir, "nodes", now)
+	nodes, err := certificates.OpenCA(c.dir, "nodes", now)
 	if err != nil {
 		return nil, err
 	}
-	clients, err := certificates.OpenAuthority(c.dir, "clients", now)
+	clients, err := certificates.OpenCA(c.dir, "clients", now)
 	if err != nil {
 		return nil, err
 	}

@@ -175,7 +175,7 @@ func (i etcdImport) run(ctx context.Context, a *app.App, from *source.Etcd, to *
 			}
 		}
 		return c.Flush(ctx)
-	}, Away: func(err error) { a.Notify("%v; retrying", err) }})
+	}, OnUnreachable: func(err error) { a.Notify("%v; retrying", err) }})
 	if err != nil {
 		return fmt.Errorf("import incomplete: writes to %s after revision %d may be missing: %w: "+
 			"do not switch the applications yet, and run the import again", i.from, c.Revision, err)

@@ -78,8 +78,8 @@ func sendNotice(ctx context.Context, a *app.App, value string) error {
 	return nil
 }
 
-// IsTold implements crontab.Mailer.
-func (m cronMailer) IsTold(address string) bool {
+// IsFailureReported implements crontab.Mailer.
+func (m cronMailer) IsFailureReported(address string) bool {
 	marker, err := m.markerPath(address)
 	if err == nil {
 		_, err = os.Stat(marker)
@@ -87,8 +87,8 @@ func (m cronMailer) IsTold(address string) bool {
 	return err == nil
 }
 
-// SetTold implements crontab.Mailer.
-func (m cronMailer) SetTold(address string, isTold bool) error {
+// SetFailureReported implements crontab.Mailer.
+func (m cronMailer) SetFailureReported(address string, isTold bool) error {
 	marker, err := m.markerPath(address)
 	if err != nil {
 		return err

@@ -157,7 +157,7 @@ func (p prober) probePeerOnce(ctx context.Context, address string) (s hostState)
 	if len(leaf.URIs) > 0 {
 		s.cluster = nodeuri.Cluster(leaf.URIs[0])
 	}
-	s.PeerView, err = coordinator.AskMembers(ctx, p.tls, s.cluster, address)
+	s.PeerView, err = coordinator.QueryMembers(ctx, p.tls, s.cluster, address)
 	switch {
 	case err != nil && len(state.PeerCertificates) > 1: // During a rotation, a node also proves itself under its other secret.
 		s.err = app.UsageErrorf("the node at %s is changing its cluster secret, and does not accept this one, so nothing was changed: "+

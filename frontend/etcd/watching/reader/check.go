@@ -10,7 +10,7 @@ import (
 
 // Check returns an error if a watch did not receive exactly the recorded changes, or received a false progress notification.
 // Open watches must have received all changes up to revision upTo.
-func (c *Client) Check(b *Book, upTo int64) error {
+func (c *Client) Check(b *History, upTo int64) error {
 	for i, w := range c.watches {
 		if err := w.check(b, upTo, slices.Contains(c.Accepted, PrevLacks)); err != nil {
 			return fmt.Errorf("watch %d of %q to %q from revision %d: %w",
@@ -20,7 +20,7 @@ func (c *Client) Check(b *Book, upTo int64) error {
 	return nil
 }
 
-func (w *Watch) check(b *Book, upTo int64, prevLacks bool) error {
+func (w *Watch) check(b *History, upTo int64, prevLacks bool) error {
 	due := w.expectedChanges(b)
 	for _, t := range w.deliveries {
 		switch {
@@ -57,7 +57,7 @@ func (w *Watch) check(b *Book, upTo int64, prevLacks bool) error {
 }
 
 // expectedChanges returns all changes that the watch must receive.
-func (w *Watch) expectedChanges(b *Book) (list []Change) {
+func (w *Watch) expectedChanges(b *History) (list []Change) {
 	noPut, noDelete := false, false
 	for _, f := range w.Request.GetFilters() {
 		noPut = noPut || f == pb.WatchCreateRequest_NOPUT
@@ -73,7 +73,7 @@ func (w *Watch) expectedChanges(b *Book) (list []Change) {
 }
 
 // checkEvent returns an error if an event does not match the expected change.
-func (w *Watch) checkEvent(b *Book, c *Change, e *mvccpb.Event, prevLacks bool) error {
+func (w *Watch) checkEvent(b *History, c *Change, e *mvccpb.Event, prevLacks bool) error {
 	prev := string(e.GetPrevKv().GetValue())
 	wrongPrev := (prev != "" && (!w.Request.GetPrevKv() || prev != c.Prev)) ||
 		(prev == "" && c.Prev != "" && w.Request.GetPrevKv() && c.Revision > b.Compacted && !prevLacks)

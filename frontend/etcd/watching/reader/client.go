@@ -45,8 +45,8 @@ type delivery struct {
 	compactRevision  int64 // set if the watch ended because its revision was compacted
 }
 
-// Ask records a request that is sent to the server.
-func (c *Client) Ask(r *pb.WatchRequest) {
+// RecordRequest records a request that is sent to the server.
+func (c *Client) RecordRequest(r *pb.WatchRequest) {
 	if q := r.GetCreateRequest(); q != nil {
 		from := q.GetStartRevision()
 		w := &Watch{Request: q, startRevision: from, firstExpectedRevision: from, resumeRevision: from}

@@ -13,8 +13,8 @@ type Change struct {
 	Prev     string // the previous value; empty if the key did not exist
 }
 
-// Book is the history of all writes, in revision order. Values are never empty.
-type Book struct {
+// History is the history of all writes, in revision order. Values are never empty.
+type History struct {
 	Revision  int64 // the latest revision
 	Compacted int64
 	changes   []Change
@@ -22,7 +22,7 @@ type Book struct {
 }
 
 // Put notes that a revision set a key.
-func (b *Book) Put(revision int64, key, value string) {
+func (b *History) Put(revision int64, key, value string) {
 	if b.values == nil {
 		b.values = map[string]string{}
 	}
@@ -32,7 +32,7 @@ func (b *Book) Put(revision int64, key, value string) {
 }
 
 // Delete notes that a revision deleted the keys of a range.
-func (b *Book) Delete(revision int64, key, end string) {
+func (b *History) Delete(revision int64, key, end string) {
 	for _, k := range b.keysInRange(key, end) {
 		b.changes = append(b.changes, Change{revision, k, "", b.values[k]})
 		delete(b.values, k)
@@ -41,7 +41,7 @@ func (b *Book) Delete(revision int64, key, end string) {
 }
 
 // keysInRange returns the existing keys in a range, sorted.
-func (b *Book) keysInRange(key, end string) (list []string) {
+func (b *History) keysInRange(key, end string) (list []string) {
 	for _, k := range slices.Sorted(maps.Keys(b.values)) {
 		if inRange(k, key, end) {
 			list = append(list, k)

@@ -34,7 +34,7 @@ type simulation struct {
 	*rand.Rand
 	server        Server
 	client        Client
-	book          Book
+	history       History
 	writeCount    int
 	emptyReceives int // consecutive receives that returned nothing
 }
@@ -69,7 +69,7 @@ func Run(seed uint64, steps int, s Server, accepted ...Fault) error {
 	if err := r.finish(); err != nil {
 		return err
 	}
-	return r.client.Check(&r.book, r.book.Revision)
+	return r.client.Check(&r.history, r.history.Revision)
 }
 
 func (r *simulation) randomKey() string {
@@ -81,7 +81,7 @@ func (r *simulation) put(keys []string, size int) {
 	value := fmt.Sprint(r.writeCount, strings.Repeat(".", size))
 	revision := r.server.Put(keys, value)
 	for _, k := range keys {
-		r.book.Put(revision, k, value)
+		r.history.Put(revision, k, value)
 	}
 }
 
@@ -101,12 +101,12 @@ func (r *simulation) step() error {
 			key = fmt.Sprint(r.IntN(keyPrefixCount))
 			end = key + "0" // "0" is the character after "/"
 		}
-		if len(r.book.keysInRange(key, end)) > 0 {
-			r.book.Delete(r.server.Delete(key, end), key, end)
+		if len(r.history.keysInRange(key, end)) > 0 {
+			r.history.Delete(r.server.Delete(key, end), key, end)
 		}
-	case n < 41 && r.book.Revision > r.book.Compacted+1:
-		r.book.Compacted += 1 + r.Int64N(r.book.Revision-r.book.Compacted)
-		r.server.Compact(r.book.Compacted)
+	case n < 41 && r.history.Revision > r.history.Compacted+1:
+		r.history.Compacted += 1 + r.Int64N(r.history.Revision-r.history.Compacted)
+		r.server.Compact(r.history.Compacted)
 	case n < 52:
 		r.sendRequest(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r.randomWatch()}})
 	case n < 56:
@@ -133,7 +133,7 @@ func (r *simulation) step() error {
 }
 
 func (r *simulation) sendRequest(q *pb.WatchRequest) {
-	r.client.Ask(q)
+	r.client.RecordRequest(q)
 	r.server.Send(q)
 }
 
@@ -161,11 +161,11 @@ func (r *simulation) randomWatch() *pb.WatchCreateRequest {
 	}
 	switch r.IntN(12) {
 	case 0:
-		q.StartRevision = r.book.Revision + 1 + r.Int64N(9)
+		q.StartRevision = r.history.Revision + 1 + r.Int64N(9)
 	case 1:
 		q.StartRevision = -1
 	case 2, 3, 4, 5:
-		q.StartRevision = 1 + r.Int64N(r.book.Revision)
+		q.StartRevision = 1 + r.Int64N(r.history.Revision)
 	}
 	if r.IntN(8) == 0 {
 		q.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_FilterType(r.IntN(2))}
@@ -209,15 +209,15 @@ func (r *simulation) finish() error {
 	}
 	r.put([]string{"last"}, 1) // a new revision, so that watches that resumed at the next revision have started
 	for _, w := range r.client.Open() {
-		if w.Request.GetStartRevision() > r.book.Revision { // a watch reports no progress before its start revision
+		if w.Request.GetStartRevision() > r.history.Revision { // a watch reports no progress before its start revision
 			r.cancel(w.ID)
 		}
 	}
 	r.requestProgress()
-	for r.emptyReceives = 0; r.client.Progress < r.book.Revision; {
+	for r.emptyReceives = 0; r.client.Progress < r.history.Revision; {
 		if r.emptyReceives == maxEmptyReceives {
 			return fmt.Errorf("%d creations have no answer, and the last progress is that of revision %d, where %d is the newest",
-				len(r.client.pendingCreates), r.client.Progress, r.book.Revision)
+				len(r.client.pendingCreates), r.client.Progress, r.history.Revision)
 		}
 		if err := r.receive(true); err != nil {
 			return err

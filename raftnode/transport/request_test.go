@@ -32,19 +32,19 @@ func TestNodeRespondsToQueryFromNodeThatIsNotItsPeer(t *testing.T) {
 	defer a.Close()
 	to := raftnode.Member{ID: 2, Address: b.addr}
 	for range 50 { // This exceeds the limit of concurrent handshakes.
-		got, err := a.Ask(t.Context(), 9, to, []byte("how?"))
+		got, err := a.Request(t.Context(), 9, to, []byte("how?"))
 		if err != nil || string(got) != "9 0000000000000001 77 how?" {
-			t.Fatalf("Ask returned %q and the error %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
+			t.Fatalf("Request returned %q and the error %v, want \"9 0000000000000001 77 how?\" and no error", got, err)
 		}
 	}
 	var refused *RejectedError
-	_, err = a.Ask(t.Context(), 9, to, []byte("fail"))
+	_, err = a.Request(t.Context(), 9, to, []byte("fail"))
 	if !errors.As(err, &refused) || !strings.Contains(refused.Text, "there is no answer") {
-		t.Errorf("Ask with a failing handler = %v, want a RefusedError with the handler's message", err)
+		t.Errorf("Request with a failing handler = %v, want a RefusedError with the handler's message", err)
 	}
-	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) ||
+	if _, err := a.Request(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) ||
 		refused.Rejection != RejectedNode {
-		t.Errorf("Ask for node 5 at the address of node 2 = %v, want a RefusedError with RefusedNode", err)
+		t.Errorf("Request for node 5 at the address of node 2 = %v, want a RefusedError with RefusedNode", err)
 	}
 	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string {
 		return fmt.Sprintf("the statistics are %+v, want no open connection", b.Stats())
@@ -54,16 +54,16 @@ func TestNodeRespondsToQueryFromNodeThatIsNotItsPeer(t *testing.T) {
 	}
 }
 
-// TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation checks that Ask does not hang on a node that is unresponsive or down.
+// TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation checks that Request does not hang on a node that is unresponsive or down.
 func TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation(t *testing.T) {
 	checkLeaks(t)
 	a := startNode(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
 	silent := listenTCP(t, "127.0.0.1:0")
 	defer silent.Close()
 	var timeout net.Error
-	_, err := a.Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil)
+	_, err := a.Request(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil)
 	if !errors.As(err, &timeout) || !timeout.Timeout() {
-		t.Errorf("Ask to an unresponsive node = %v, want a timeout", err)
+		t.Errorf("Request to an unresponsive node = %v, want a timeout", err)
 	}
 	slow := startNode(t, 2, nil)
 	asked, answer := make(chan bool), make(chan bool)
@@ -77,8 +77,8 @@ func TestQueryToUnresponsiveNodeEndsOnTimeoutOrCancellation(t *testing.T) {
 		<-asked
 		cancel()
 	}()
-	if _, err := startNode(t, 3, nil).Ask(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
-		t.Error("a canceled Ask succeeded, want an error")
+	if _, err := startNode(t, 3, nil).Request(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
+		t.Error("a canceled Request succeeded, want an error")
 	}
 	close(answer)
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/conch-lock/conch/internal/memorybudget"
 )
 
-// reliefLogInterval limits the log messages about evicted connections, and those about each cell's early compactions.
-const reliefLogInterval = time.Minute
+// reclaimLogInterval limits the log messages about evicted connections, and those about each cell's early compactions.
+const reclaimLogInterval = time.Minute
 
-// memoryRelief makes old history and idle connections give way before a node has to reject requests. [memorybudget.Usage.Ceiling]
+// memoryReclaimer makes old history and idle connections give way before a node has to reject requests. [memorybudget.Usage.Ceiling]
 // decides how much of each may stay.
 //
 // Each node looks after its own memory. A follower sends the ordinary Compact command to the leader, which therefore needs to know
 // nothing about the follower's other cells, and may run any version.
-type memoryRelief struct {
+type memoryReclaimer struct {
 	measure   func() (u memorybudget.Usage, collections uint64)
 	cells     func() []*cellServer
 	port      *clientport.Listener
@@ -39,15 +39,15 @@ type memoryRelief struct {
 	loggedAt     time.Time
 }
 
-func (s *Server) newMemoryRelief() *memoryRelief {
-	return &memoryRelief{
+func (s *Server) newMemoryReclaimer() *memoryReclaimer {
+	return &memoryReclaimer{
 		measure: sysinfo.MeasureMemory, cells: s.cells.runningServers, port: s.listener, responses: &s.load.Responses,
 		gc: &s.defaultCell.cfg.shared.gc, log: s.log,
 	}
 }
 
 // run takes a step at each tick, until ctx ends. The steps share the wake-ups of the cells, whose clock is hostNow.
-func (r *memoryRelief) run(ctx context.Context, hostNow func() time.Duration) {
+func (r *memoryReclaimer) run(ctx context.Context, hostNow func() time.Duration) {
 	timer := time.NewTimer(tickInterval)
 	defer timer.Stop()
 	for {
@@ -61,7 +61,7 @@ func (r *memoryRelief) run(ctx context.Context, hostNow func() time.Duration) {
 	}
 }
 
-func (r *memoryRelief) step() {
+func (r *memoryReclaimer) step() {
 	measured, collections := r.measure()
 	if measured.Limit == 0 {
 		return
@@ -89,7 +89,7 @@ func (r *memoryRelief) step() {
 	}
 	// 3. Shrink the consumers that exceed the ceiling.
 	u := current.Without(dropping)
-	if !u.NeedsRelief(growth) {
+	if !u.NeedsReclaim(growth) {
 		return
 	}
 	idleBytes := uint64(r.port.IdleConnections()) * memorybudget.ConnectionBytes
@@ -107,10 +107,10 @@ func (r *memoryRelief) step() {
 	}
 }
 
-func (r *memoryRelief) evictIdleConns(keep int, u memorybudget.Usage) {
+func (r *memoryReclaimer) evictIdleConns(keep int, u memorybudget.Usage) {
 	evicted := r.port.EvictIdle(keep)
 	r.evictions.Add(uint64(evicted))
-	if evicted > 0 && time.Since(r.loggedAt) >= reliefLogInterval {
+	if evicted > 0 && time.Since(r.loggedAt) >= reclaimLogInterval {
 		r.loggedAt = time.Now()
 		r.log.Warn().Int("evicted", evicted).Int("idle_kept", keep).Uint64("needed_bytes", u.Needed).Uint64("limit_bytes", u.Limit).
 			Msg("idle connections evicted to free memory")
@@ -122,7 +122,7 @@ type historyMemory struct {
 	// The loop publishes the sizes. retainedBytes excludes what is about to be freed anyway: the history that is compacted, and
 	// the old rows that snapshots pin. Otherwise each compaction during a snapshot would cause the next.
 	totalBytes, retainedBytes atomic.Uint64
-	// recentBytes is the growth during the [memorybudget.ReliefTime] before the last entry. The entries' own times count, so that
+	// recentBytes is the growth during the [memorybudget.ReclaimTime] before the last entry. The entries' own times count, so that
 	// replaying the log or catching up does not look like a burst.
 	recentBytes atomic.Uint64
 	publishedAt atomic.Int64 // the host's time at the last entry
@@ -138,24 +138,24 @@ type historyMemory struct {
 func (h *historyMemory) publish(m *machine.Machine, now time.Duration) {
 	s := m.Store()
 	total, retained := s.HistoryMemory()
-	released := max(0, int(s.Len(store.Locks)+s.Len(store.Elections))-m.Locks().Locked()-m.Elections().Led())
+	released := max(0, int(s.Len(store.Locks)+s.Len(store.Elections))-m.Locks().LockedCount()-m.Elections().LedCount())
 	h.bytesPerStoredByte = 1 + float64(released)*memorybudget.ReleasedRecordBytes/float64(max(total, 1))
 	h.totalBytes.Store(uint64(float64(total)*h.bytesPerStoredByte) + uint64(s.PinnedBytes()))
-	h.recentBytes.Store(uint64(s.HistoryMemorySince(m.Wall() - memorybudget.ReliefTime.Milliseconds())))
+	h.recentBytes.Store(uint64(s.HistoryMemorySince(m.WallMillis() - memorybudget.ReclaimTime.Milliseconds())))
 	h.retainedBytes.Store(uint64(float64(retained) * h.bytesPerStoredByte))
 	h.publishedAt.Store(int64(now))
 }
 
 // growth returns recentBytes, unless the cell has been idle for so long that this growth is over.
 func (h *historyMemory) growth(now time.Duration) uint64 {
-	if now-time.Duration(h.publishedAt.Load()) > memorybudget.ReliefTime {
+	if now-time.Duration(h.publishedAt.Load()) > memorybudget.ReclaimTime {
 		return 0
 	}
 	return h.recentBytes.Load()
 }
 
 // compactEarly starts to compact the cell's history to keepBytes of memory, because the node's memory use is u. Any goroutine may call
-// it. After a failure, the next step of [memoryRelief] tries again.
+// it. After a failure, the next step of [memoryReclaimer] tries again.
 func (s *cellServer) compactEarly(keepBytes uint64, u memorybudget.Usage) {
 	h := &s.history
 	if h.compacting.Swap(true) {
@@ -180,7 +180,7 @@ func (s *cellServer) submitEarlyCompaction(keepBytes uint64, u memorybudget.Usag
 			return
 		}
 		h.earlyCompactions++
-		if time.Since(h.loggedAt) >= reliefLogInterval {
+		if time.Since(h.loggedAt) >= reclaimLogInterval {
 			h.loggedAt = time.Now()
 			s.log.Warn().Uint64("revision", revision).Uint64("kept_bytes", keepBytes).Uint64("needed_bytes", u.Needed).
 				Uint64("limit_bytes", u.Limit).Msg("history compacted early to free memory")

@@ -53,7 +53,7 @@ const largePutBytes = 16 << 10
 func (m *memoryMonitor) checkTxn(t *machine.Txn) *api.Error {
 	sent, kept := valueBytes(m.machine().Store(), &t.Txn)
 	copies := kept > store.MaxValue // more than an ordinary put
-	large := sent >= largePutBytes && m.machine().Short() != "" && len(t.Renewals) == 0 && len(t.Unlocks) == 0
+	large := sent >= largePutBytes && m.machine().LowMemoryNode() != "" && len(t.Renewals) == 0 && len(t.Unlocks) == 0
 	if !copies && !large {
 		return nil
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// maxResponseBytes limits the response to Ask. The request must fit into maxHandshakeBytes.
+// maxResponseBytes limits the response to Request. The request must fit into maxHandshakeBytes.
 const maxResponseBytes = 64 << 10
 
-// Ask sends a one-off request to a node on a separate connection; see raftnode.Transport. It takes at most Config.DialTimeout
+// Request sends a one-off request to a node on a separate connection; see raftnode.Transport. It takes at most Config.DialTimeout
 // plus twice Config.HandshakeTimeout.
-func (t *Transport) Ask(ctx context.Context, group raftnode.GroupID, to raftnode.Member, question []byte) ([]byte, error) {
+func (t *Transport) Request(ctx context.Context, group raftnode.GroupID, to raftnode.Member, question []byte) ([]byte, error) {
 	p := newPeer(t, to.ID, to.Address) // a temporary peer, which is not registered
 	defer p.cancel()
 	defer context.AfterFunc(ctx, p.cancel)()
@@ -41,30 +41,32 @@ func (t *Transport) Ask(ctx context.Context, group raftnode.GroupID, to raftnode
 	return reply.data, nil
 }
 
-// AskAddress is [Transport.Ask] for a program that is not a node, and accepts no connections. cfg needs only ClientTLS.
-func AskAddress(ctx context.Context, cfg Config, self raftnode.Identity, group raftnode.GroupID, address string, q []byte) ([]byte, error) {
+// RequestAddress is [Transport.Request] for a program that is not a node, and accepts no connections. cfg needs only ClientTLS.
+func RequestAddress(
+	ctx context.Context, cfg Config, self raftnode.Identity, group raftnode.GroupID, address string, q []byte,
+) ([]byte, error) {
 	cfg = cfg.withDefaults()
 	t := &Transport{cfg: cfg, self: self, log: cfg.Logger, codec: &codec{maxMessageBytes: cfg.MaxMessageBytes}, start: time.Now()}
 	t.ctx, t.cancel = context.WithCancel(ctx)
 	defer t.wg.Wait()
 	defer t.cancel()
-	return t.Ask(ctx, group, raftnode.Member{Address: address}, q)
+	return t.Request(ctx, group, raftnode.Member{Address: address}, q)
 }
 
-// newAsker describes the sender of an Ask request. secured is nil for a plain connection.
-func (t *Transport) newAsker(h hello, secured *tls.Conn) raftnode.Asker {
-	asker := raftnode.Asker{Node: h.from, Directory: h.directory}
-	if secured != nil && t.cfg.VerifyAsker != nil {
+// newRequester describes the sender of a one-off request. secured is nil for a plain connection.
+func (t *Transport) newRequester(h hello, secured *tls.Conn) raftnode.Requester {
+	asker := raftnode.Requester{Node: h.from, Directory: h.directory}
+	if secured != nil && t.cfg.VerifyRequester != nil {
 		asker.Verify = func(name string, addresses []string) error {
-			return t.cfg.VerifyAsker(name, addresses, secured.ConnectionState())
+			return t.cfg.VerifyRequester(name, addresses, secured.ConnectionState())
 		}
 	}
 	return asker
 }
 
-// serveAsk passes an Ask request to the Receiver, and sends the response. The handshake limits stay in force throughout, because
+// serveRequest passes a one-off request to the Receiver, and sends the response. The handshake limits stay in force throughout, because
 // the sender may not be a peer.
-func (t *Transport) serveAsk(in *inboundStream) error {
+func (t *Transport) serveRequest(in *inboundStream) error {
 	var f frame
 	err := in.receive(&f)
 	if errors.Is(err, context.Canceled) || closedByPeer(err) { // the sender no longer needs a response
@@ -74,7 +76,7 @@ func (t *Transport) serveAsk(in *inboundStream) error {
 		return rejectionf(RejectedMessage, "cannot decode a request: message kind %d, %v", f.kind, err)
 	}
 	var reply []byte
-	panicked := t.callWithRecover(in.asker.Node, func() { reply, err = t.receiver.Asked(f.group, in.asker, f.data) })
+	panicked := t.callWithRecover(in.requester.Node, func() { reply, err = t.receiver.ServeRequest(f.group, in.requester, f.data) })
 	if panicked != nil {
 		return panicked
 	}

@@ -23,7 +23,7 @@ func TestBookListsOnlySessionsWithWholeLines(t *testing.T) {
 		"+1 N00\n+ N\n+-1 N\n":  nil,
 		"+1 N\n+12 N\n-1-12\n-": {1, 12},
 	} {
-		b, p := newBook(), &page{nonces: map[sdk.SessionID]nonce{}}
+		b, p := newSessionRegistry(), &page{nonces: map[sdk.SessionID]nonce{}}
 		for line := range strings.Lines(strings.ReplaceAll(text, "N", someNonce)) {
 			b.record(p, []byte(line))
 		}

@@ -34,8 +34,8 @@ func TestFollowerThatNeedsMemoryHasLargestHistoryCompactedOnce(t *testing.T) {
 		createCells(t, leader, "small")
 		growHistory(t, follower, "small", 2)
 		growHistory(t, follower, DefaultCell, 6)
-		time.Sleep(2 * memorybudget.ReliefTime) // The growth is over.
-		relief, history := follower.newMemoryRelief(), &follower.defaultCell.history
+		time.Sleep(2 * memorybudget.ReclaimTime) // The growth is over.
+		relief, history := follower.newMemoryReclaimer(), &follower.defaultCell.history
 		measured := memorybudget.Usage{Needed: 29 << 20, Limit: 40 << 20} // 3 MiB above the target
 		relief.measure = func() (memorybudget.Usage, uint64) { return measured, 1 }
 		before := history.totalBytes.Load()
@@ -67,14 +67,14 @@ func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		node := c.nodes[c.waitForLeader()]
 		takeStep := func() {
-			relief := node.newMemoryRelief()
+			relief := node.newMemoryReclaimer()
 			relief.measure = func() (memorybudget.Usage, uint64) {
 				return memorybudget.Usage{Needed: 24 << 20, Limit: 40 << 20}, 1 // 4 MiB below Tight
 			}
 			relief.step()
 		}
 		for range 6 {
-			time.Sleep(memorybudget.ReliefTime)
+			time.Sleep(memorybudget.ReclaimTime)
 			growHistory(t, node, DefaultCell, 1)
 			takeStep()
 		}
@@ -92,7 +92,7 @@ func TestOnlyFastWritesMakeHistoryGiveWayEarly(t *testing.T) {
 		}
 		expectWholeHistory("slow writes and a restart")
 		growHistory(t, node, DefaultCell, 6)
-		time.Sleep(2 * memorybudget.ReliefTime)
+		time.Sleep(2 * memorybudget.ReclaimTime)
 		expectWholeHistory("a burst that has ended")
 		growHistory(t, node, DefaultCell, 6)
 		takeStep()

@@ -15,27 +15,27 @@ const (
 )
 
 const (
-	// reliefTargetPercent is the use to which a node returns from Tight. The distance keeps the steps few and large.
-	reliefTargetPercent = 65
-	// minReliefPercent is the smallest step that is worth taking.
-	minReliefPercent = 1
+	// reclaimTargetPercent is the use to which a node returns from Tight. The distance keeps the steps few and large.
+	reclaimTargetPercent = 65
+	// minReclaimPercent is the smallest step that is worth taking.
+	minReclaimPercent = 1
 	// The consumers together keep 1/floorDivisor of the budget, and none is reduced below minFloorBytes. Watches and paged reads need
 	// recent history, and a new connection is idle until its first request.
 	floorDivisor  = 16
 	minFloorBytes = 1 << 20
 
-	// ReliefTime is how long the history of a small node keeps growing before a compaction frees memory, because a running snapshot
+	// ReclaimTime is how long the history of a small node keeps growing before a compaction frees memory, because a running snapshot
 	// pins the dropped rows. On a large node, the amount of pinned rows makes the snapshot hurry.
-	ReliefTime = time.Second
+	ReclaimTime = time.Second
 
 	// LargeChangeRetention is how long the history keeps a single change that exceeds the ceiling, such as a large delete. The floor
 	// cannot protect the watchers of such a change, and without a time limit the deleted values would never give way.
 	LargeChangeRetention = time.Minute
 )
 
-// NeedsRelief reports whether the node is [Tight], or will be within [ReliefTime]. growth is the bytes that writes have added to the
-// history during the most recent ReliefTime.
-func (u Usage) NeedsRelief(growth uint64) bool { return u.expecting(growth).Pressure() >= Tight }
+// NeedsReclaim reports whether the node is [Tight], or will be within [ReclaimTime]. growth is the bytes that writes have added to the
+// history during the most recent ReclaimTime.
+func (u Usage) NeedsReclaim(growth uint64) bool { return u.expecting(growth).Pressure() >= Tight }
 
 // expecting returns the usage after the same growth again. The growth is limited, so that nothing gives way below [Moderate].
 func (u Usage) expecting(growth uint64) Usage {
@@ -46,21 +46,21 @@ func (u Usage) expecting(growth uint64) Usage {
 // the idle connections. If ok is true, each consumer that is larger than the ceiling must shrink to it. The largest consumers thus give
 // way first, and small ones lose nothing.
 //
-// ok is false unless [Usage.NeedsRelief], and if the node has a shortage that shrinking all consumers to the floor would not end.
+// ok is false unless [Usage.NeedsReclaim], and if the node has a shortage that shrinking all consumers to the floor would not end.
 func (u Usage) Ceiling(sizes []uint64, growth uint64) (ceiling uint64, ok bool) {
-	if !u.NeedsRelief(growth) {
+	if !u.NeedsReclaim(growth) {
 		return 0, false
 	}
 	total := bytesAbove(sizes, 0)
 	floor := max(ceilingToFree(sizes, total-min(total, u.Limit/floorDivisor)), minFloorBytes)
 	reclaimable := bytesAbove(sizes, floor)
-	if reclaimable < u.percent(minReliefPercent) {
+	if reclaimable < u.percent(minReclaimPercent) {
 		return 0, false
 	}
 	if u.Pressure() >= Short && u.Without(reclaimable).IsShort(true, 0) {
 		return 0, false
 	}
-	return max(ceilingToFree(sizes, u.expecting(growth).Needed-u.percent(reliefTargetPercent)), floor), true
+	return max(ceilingToFree(sizes, u.expecting(growth).Needed-u.percent(reclaimTargetPercent)), floor), true
 }
 
 // bytesAbove returns how many bytes are freed if all sizes are limited to ceiling.

@@ -16,7 +16,7 @@ const (
 	messageKind = 0xc0
 	// maxAnnouncementAge is how long an announcement is valid. A damaged node repeats its announcement several times a second.
 	maxAnnouncementAge = 3 * time.Second
-	// Limits of what a board stores.
+	// Limits of what a registry stores.
 	maxNodes, maxKinds, maxKindBytes = 256, 8, 32
 )
 
@@ -31,11 +31,11 @@ func Announcement(findings []Finding) []byte {
 	return b
 }
 
-// IsAnnouncement reports whether a peer message is for [Board.Receive].
+// IsAnnouncement reports whether a peer message is for [Registry.Receive].
 func IsAnnouncement(payload []byte) bool { return len(payload) > 0 && payload[0] == messageKind }
 
-// Board holds the damage that other nodes have announced. The zero value is empty, and any goroutine may use it.
-type Board struct {
+// Registry holds the damage that other nodes have announced. The zero value is empty, and any goroutine may use it.
+type Registry struct {
 	mu    sync.Mutex
 	nodes map[raftnode.NodeID]announced // by the node's replica ID without an incarnation
 }
@@ -48,7 +48,7 @@ type announced struct {
 func (a announced) expired() bool { return time.Since(a.at) > maxAnnouncementAge }
 
 // Receive stores an announcement, unless it is malformed. Trailing bytes, which a later version may send, are ignored.
-func (b *Board) Receive(from raftnode.NodeID, payload []byte) {
+func (b *Registry) Receive(from raftnode.NodeID, payload []byte) {
 	r := record.NewReader(payload[1:])
 	var list []*api.NodeDamage
 	for range min(r.Count(), maxKinds) {
@@ -70,7 +70,7 @@ func (b *Board) Receive(from raftnode.NodeID, payload []byte) {
 }
 
 // Of returns the damage of the node that hosts a member of any cell. The caller must not modify the result.
-func (b *Board) Of(member raftnode.NodeID) []*api.NodeDamage {
+func (b *Registry) Of(member raftnode.NodeID) []*api.NodeDamage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if a := b.nodes[raftnode.ReplicaID(member, 0)]; !a.expired() {

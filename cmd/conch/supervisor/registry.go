@@ -21,8 +21,8 @@ type nonce [16]byte
 // page has the open sessions of one connection.
 type page struct{ nonces map[sdk.SessionID]nonce }
 
-// book lists the sessions that the program has open. It is safe for concurrent use.
-type book struct {
+// sessionRegistry lists the sessions that the program has open. It is safe for concurrent use.
+type sessionRegistry struct {
 	changed chan struct{}    // has a value if the list has changed since the last receipt
 	opened  chan admin.Death // has the first session that was listed since the last receipt
 
@@ -31,12 +31,12 @@ type book struct {
 	count int                // of the sessions on all pages
 }
 
-func newBook() *book {
-	return &book{changed: make(chan struct{}, 1), opened: make(chan admin.Death, 1), pages: map[*page]struct{}{}}
+func newSessionRegistry() *sessionRegistry {
+	return &sessionRegistry{changed: make(chan struct{}, 1), opened: make(chan admin.Death, 1), pages: map[*page]struct{}{}}
 }
 
 // record applies a line that a library has written. It skips a damaged line.
-func (b *book) record(p *page, line []byte) {
+func (b *sessionRegistry) record(p *page, line []byte) {
 	id, n, isOpen, ok := parseLine(line)
 	if !ok {
 		return
@@ -76,7 +76,7 @@ func parseLine(line []byte) (id sdk.SessionID, n nonce, isOpen, ok bool) {
 }
 
 // remove forgets the sessions of a page.
-func (b *book) remove(p *page) {
+func (b *sessionRegistry) remove(p *page) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.count -= len(p.nonces)
@@ -86,7 +86,7 @@ func (b *book) remove(p *page) {
 }
 
 // list returns up to limit sessions of all pages.
-func (b *book) list(limit int) (deaths []admin.Death) {
+func (b *sessionRegistry) list(limit int) (deaths []admin.Death) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for p := range b.pages {
@@ -96,7 +96,7 @@ func (b *book) list(limit int) (deaths []admin.Death) {
 }
 
 // appendTo appends the sessions of the page, until the result has limit entries. Only the goroutine that records the page's lines may call
-// it without the book's mutex.
+// it without the registry's mutex.
 func (p *page) appendTo(deaths []admin.Death, limit int) []admin.Death {
 	for id, n := range p.nonces {
 		if len(deaths) == limit {
@@ -108,7 +108,7 @@ func (p *page) appendTo(deaths []admin.Death, limit int) []admin.Death {
 }
 
 // has reports whether a session is still listed.
-func (b *book) has(d admin.Death) bool {
+func (b *sessionRegistry) has(d admin.Death) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for p := range b.pages {

@@ -113,7 +113,7 @@ func TestEveryNodeNamesWhatTakesMemoryOfFollower(t *testing.T) {
 	}
 	const want = "1024 client connections (about 48.0 MiB), keys (15.0 MiB of data), other cells (5.0 MiB of data)"
 	for _, n := range c.nodes {
-		if got := n.ExplainShortage(n.machine().Short()); !strings.Contains(got, want) {
+		if got := n.ExplainShortage(n.machine().LowMemoryNode()); !strings.Contains(got, want) {
 			t.Errorf("the message of %s is %q, want it to contain %q", n.cfg.Self.Name, got, want)
 		}
 	}
