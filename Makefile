@@ -20,8 +20,8 @@ USER_GOFLAGS := $(strip $(subst $(BUILD_FLAGS),,$(shell go env GOFLAGS)))
 export GOFLAGS := $(BUILD_FLAGS) $(USER_GOFLAGS)
 package release: GOFLAGS := $(USER_GOFLAGS)
 
-.PHONY: help build examples test suite search vet vet-platforms staticcheck tidy check-tidy lint-other page-types npm-tools compat-clients \
-	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
+.PHONY: help build examples test suite search vet vet-platforms check-fix staticcheck tidy check-tidy lint-other page-types npm-tools \
+	compat-clients demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
 	chaos bench microbench pictures package release pin-sdk generate tzdata python-client node-client java-smoke java-client java-all clean
 
@@ -66,6 +66,10 @@ UNIX_ONLY := -e /chaos -e '/cmd/conch/e2e$$' -e '/cmd/conch/cli$$'
 vet-platforms: ## run go vet on the root module and its tests for macOS and Windows
 	GOOS=darwin GOARCH=arm64 go vet $(NO_OPTIMIZATION) ./...
 	export GOOS=windows GOARCH=amd64 && go vet $(NO_OPTIMIZATION) $$(go list ./... | grep -v $(UNIX_ONLY))
+
+# Without stringsbuilder, because its changes read worse than +=.
+check-fix: ## fail if go fix would change a module; go fix -stringsbuilder=false ./... makes the changes
+	$(call each-module,$(filter-out tools,$(MODULES)),go fix -diff -stringsbuilder=false ./...)
 
 staticcheck: ## run staticcheck on the root module and the examples
 	go build -modfile=tools/go.mod -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck

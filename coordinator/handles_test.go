@@ -33,7 +33,7 @@ func TestLockHandleNeedsPermissionOnAllLocksUnlessOwnerReleasesIt(t *testing.T) 
 			nonce := sessions.Nonce{7}
 			id := b.mustApplyOp(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: tt.owner}).Session
 			token := b.mustApplyOp(&machine.Acquire{
-				Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a/x"}, {Name: "b/x"}},
+				Session: id, Sequence: 1, Items: []locks.Item{{Name: "a/x"}, {Name: "b/x"}},
 			}).Claim.Token
 			h, st := &api.LockHandle{Name: tt.named, Token: uint64(token), Session: uint64(id), Nonce: nonce[:]}, b.loginAs(tt.sender)
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -250,9 +251,7 @@ func TestBrowserRequestsWithUnlistedOriginOrHostAreRejected(t *testing.T) {
 				t.Fatal(err)
 			}
 			req.Host = net.JoinHostPort(x.host, port)
-			for name, values := range x.header {
-				req.Header[name] = values
-			}
+			maps.Copy(req.Header, x.header)
 			resp, err := node.httpClient.Do(req)
 			if err != nil {
 				t.Fatal(err)

@@ -20,8 +20,7 @@ func (c *Config) openListeners() error {
 		}
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			var op *net.OpError
-			if errors.As(err, &op) {
+			if op, ok := errors.AsType[*net.OpError](err); ok {
 				err = op.Err // the rest of the error would repeat the address
 			}
 			return nil, fmt.Errorf("cannot open the %s port on %s: %w", name, address, err)

@@ -72,7 +72,7 @@ func TestUsingLoginTokenExtendsItsExpiryOnlyPeriodically(t *testing.T) {
 		Changes: []rbac.Change{{Item: &rbac.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}},
 	})
 	token := tokenOf("login of me")
-	b.mustApplyOp(&machine.Login{Login: rbac.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
+	b.mustApplyOp(&machine.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}})
 	use := func() int64 {
 		t.Helper()
 		st := b.newStream()

@@ -259,7 +259,7 @@ func TestRevokingRoleCancelsItsLockWaitsAndGrantsLockToNextWaiter(t *testing.T) 
 	b := newAuthHarness(t, rbac.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
-		op := &machine.Acquire{Request: machine.Request{Session: sessions.ID(session), Sequence: sequence}}
+		op := &machine.Acquire{Session: sessions.ID(session), Sequence: sequence}
 		for _, n := range names {
 			op.Items = append(op.Items, locks.Item{Name: n})
 		}

@@ -65,8 +65,8 @@ func (w *modelHarness) campaign() {
 	q := Request{
 		ID:   locks.ClaimID{Session: sessions.ID(1 + w.drawIndex(4, "session")), Sequence: w.sequence},
 		Name: testNames[w.drawIndex(len(testNames), "name")], Value: []byte(fmt.Sprint("v", w.sequence)),
-		Terms: Terms{Priority: w.drawIndex(5, "priority") - 1, Preempt: w.drawIndex(3, "preempt") == 0, Aging: 2 * sessions.Second},
-		Try:   w.drawIndex(5, "try") == 0, Wait: sessions.Duration(max(0, w.drawIndex(9, "wait")-4)) * sessions.Second,
+		Priority: w.drawIndex(5, "priority") - 1, Preempt: w.drawIndex(3, "preempt") == 0, Aging: 2 * sessions.Second,
+		Try: w.drawIndex(5, "try") == 0, Wait: sessions.Duration(max(0, w.drawIndex(9, "wait")-4)) * sessions.Second,
 	}
 	if w.drawIndex(2, "tenure") == 0 {
 		q.Tenure = sessions.Duration(w.drawIndex(4, "tenures")) * 4 * sessions.Second

@@ -216,7 +216,7 @@ func TestPriorityAgingLetsLowestPriorityCandidateLeadEventually(t *testing.T) {
 		c.applyAtNextRevision(func(at locks.Step) {
 			_, _, err := c.table.Campaign(at, Request{
 				ID: locks.ClaimID{Session: 1, Sequence: sessions.Sequence(id)}, Name: "a",
-				Terms: Terms{Priority: priority, Aging: MinAging},
+				Priority: priority, Aging: MinAging,
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -181,12 +181,10 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 		q := Request{
 			Name: name, Value: []byte(a.textOr("value", "")), Try: a.has("try"), Wait: a.millis("wait"), Delay: a.millis("delay"),
 			Min: a.millis("least"), Max: a.millis("most"),
-			Terms: Terms{
-				Priority: int(a.number("priority", 0)),
-				Preempt:  a.has("preempt"),
-				Tenure:   a.millis("tenure"),
-				Aging:    a.millis("aging"),
-			},
+			Priority: int(a.number("priority", 0)),
+			Preempt:  a.has("preempt"),
+			Tenure:   a.millis("tenure"),
+			Aging:    a.millis("aging"),
 		}
 		s.sequence++
 		q.ID = locks.ClaimID{Session: session, Sequence: s.sequence}

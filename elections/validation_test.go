@@ -36,7 +36,7 @@ func storedElection(t testing.TB, aging sessions.Duration) (record, row []byte) 
 	c := newStoredTable(scriptLimits)
 	for session := range sessions.ID(2) {
 		c.applyAtNextRevision(func(at locks.Step) {
-			q := Request{ID: locks.ClaimID{Session: session + 1, Sequence: 1}, Name: "a", Terms: Terms{Aging: aging}}
+			q := Request{ID: locks.ClaimID{Session: session + 1, Sequence: 1}, Name: "a", Aging: aging}
 			if _, _, err := c.table.Campaign(at, q); err != nil {
 				t.Fatal(err)
 			}

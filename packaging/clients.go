@@ -48,7 +48,7 @@ func buildPythonClient(r *artifacts, source string) error {
 	if err != nil {
 		return fmt.Errorf("python3 needs pip, or hatchling 1.27 or newer, to build the client: %w", err)
 	}
-	for _, name := range bytes.Fields(made) {
+	for name := range bytes.FieldsSeq(made) {
 		r.addName(string(name))
 	}
 	return nil

@@ -108,7 +108,7 @@ func decodeManifest(t *testing.T, manifest string) map[string]any {
 		"apps/v1 StatefulSet":                      func() any { return &apps.StatefulSet{} },
 	}
 	objects := map[string]any{}
-	for _, d := range strings.Split(manifest, "\n---\n") {
+	for d := range strings.SplitSeq(manifest, "\n---\n") {
 		var head struct{ APIVersion, Kind string }
 		must(t, yaml.Unmarshal([]byte(d), &head))
 		empty := kinds[head.APIVersion+" "+head.Kind]

@@ -42,9 +42,10 @@ func buildImageArchive(r *artifacts) error {
 		if err != nil {
 			return err
 		}
-		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{Add: plainImage{img}, Descriptor: v1.Descriptor{
+		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{
+			Add:      plainImage{img},
 			Platform: &v1.Platform{OS: p.os, Architecture: p.arch},
-		}})
+		})
 		manifest, err := img.Manifest()
 		if err != nil {
 			return err
@@ -59,11 +60,10 @@ func buildImageArchive(r *artifacts) error {
 		saved = append(saved, s)
 	}
 	index := mutate.AppendManifests(mutate.IndexMediaType(empty.Index, types.OCIImageIndex), mutate.IndexAddendum{
-		Add: platforms, Descriptor: v1.Descriptor{
-			Annotations: map[string]string{
-				"org.opencontainers.image.ref.name": name,
-				"io.containerd.image.name":          "docker.io/library/" + name,
-			},
+		Add: platforms,
+		Annotations: map[string]string{
+			"org.opencontainers.image.ref.name": name,
+			"io.containerd.image.name":          "docker.io/library/" + name,
 		},
 	})
 	dir, err := os.MkdirTemp("", "conch-image-")

@@ -47,7 +47,7 @@ func selectTargets(list string) (some []target, err error) {
 	if strings.TrimSpace(list) == "" {
 		return targets, nil
 	}
-	for _, name := range strings.Split(list, ",") {
+	for name := range strings.SplitSeq(list, ",") {
 		name = strings.TrimSpace(name)
 		if name == "this" {
 			name = target{runtime.GOOS, runtime.GOARCH}.String()

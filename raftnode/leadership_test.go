@@ -324,8 +324,8 @@ func TestPendingLeadershipTransferSucceedsIfTargetIsElectedAnyway(t *testing.T) 
 		l.replica.leadership.transfer = &leaderTransfer{to: req.To, done: req.Done, deadline: c.now + time.Minute}
 		c.sendDelayed(w.id, l.id, func(n *simNode) {
 			n.in.Messages = append(n.in.Messages, PeerMessage{From: w.id, Message: &raftpb.Message{
-				Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(w.id)), To: proto.Uint64(uint64(n.id)),
-				Term: proto.Uint64(n.replica.log.hardState.GetTerm() + 1),
+				Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(w.id)), To: new(uint64(n.id)),
+				Term: new(n.replica.log.hardState.GetTerm() + 1),
 			}})
 		})
 		c.runUntil("the result of the transfer", 5*time.Second, func() bool { return answered })
@@ -367,8 +367,8 @@ func TestLeadershipTransferRequestedAsLeaderStepsDownFails(t *testing.T) {
 	var result error
 	c.sendDelayed(newer.id, l.id, func(n *simNode) {
 		n.in.Messages = append(n.in.Messages, PeerMessage{From: newer.id, Message: &raftpb.Message{
-			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(newer.id)), To: proto.Uint64(uint64(n.id)),
-			Term: proto.Uint64(n.replica.log.hardState.GetTerm() + 1),
+			Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(newer.id)), To: new(uint64(n.id)),
+			Term: new(n.replica.log.hardState.GetTerm() + 1),
 		}})
 		n.in.Transfers = append(n.in.Transfers, TransferRequest{To: wanted.id, Done: func(err error) { result = err }})
 	})

@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/testkit/memdisk"
 )
@@ -174,7 +173,7 @@ func TestFollowerDoesNotForwardReadIndexRequestOfAnotherNode(t *testing.T) {
 	asks, asked := followers[0], followers[1]
 	c.sendDelayed(asks.id, asked.id, func(n *simNode) {
 		n.in.Messages = append(n.in.Messages, PeerMessage{From: asks.id, Message: &raftpb.Message{
-			Type: raftpb.MsgReadIndex.Enum(), From: proto.Uint64(uint64(asks.id)), To: proto.Uint64(uint64(asked.id)),
+			Type: raftpb.MsgReadIndex.Enum(), From: new(uint64(asks.id)), To: new(uint64(asked.id)),
 			Entries: []*raftpb.Entry{{Data: make([]byte, readContextBytes)}},
 		}})
 	})

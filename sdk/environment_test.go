@@ -18,7 +18,7 @@ import (
 // configWithEnv calls ConfigFromEnv with only the given NAME=VALUE entries. The names lack their prefix CONCH_.
 func configWithEnv(t *testing.T, entries ...string) (Config, error) {
 	t.Helper()
-	for _, name := range strings.Fields("URL ENDPOINTS CELL CREDENTIAL_FILE INSECURE CACERT CERT KEY TLS_KEY") {
+	for name := range strings.FieldsSeq("URL ENDPOINTS CELL CREDENTIAL_FILE INSECURE CACERT CERT KEY TLS_KEY") {
 		t.Setenv("CONCH_"+name, "")
 	}
 	for _, entry := range entries {

@@ -135,7 +135,7 @@ func manySessions(n int) *Client {
 			safeTTL:      DefaultTTL / safeTTLDenominator * safeTTLNumerator,
 			keepAlives:   keepAliveState{isEstablished: true, leaseStart: time.Hour},
 			stateChanged: make(chan struct{}),
-			timerSlot:    timerSlot{heapIndex: i},
+			heapIndex:    i,
 		}
 		c.sessions.byID[s.id] = s
 		c.sessions.timers = append(c.sessions.timers, sessionTimer{id: s.id, slot: &s.timerSlot})

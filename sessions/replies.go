@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"slices"
 	"sort"
 
 	"github.com/conch-lock/conch/internal/record"
@@ -49,9 +50,9 @@ func (p *replyCache) find(q Sequence) ([]byte, bool) {
 	if i < len(p.unacked) && p.unacked[i].sequence == q {
 		return p.unacked[i].data, true
 	}
-	for i := len(p.late) - 1; i >= 0; i-- {
-		if p.late[i].sequence == q {
-			return p.late[i].data, true
+	for _, late := range slices.Backward(p.late) {
+		if late.sequence == q {
+			return late.data, true
 		}
 	}
 	return nil, false

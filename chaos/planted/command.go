@@ -61,7 +61,7 @@ func runPlantedBugs(ctx context.Context, r *runner, names string) (survivors []b
 	bugs := bug.All()
 	if names != "" {
 		bugs = nil
-		for _, name := range strings.Split(names, ",") {
+		for name := range strings.SplitSeq(names, ",") {
 			b, err := bug.Find(name)
 			if err != nil {
 				return nil, err

@@ -64,7 +64,7 @@ type worker struct {
 
 func newWorker(s clientSpec, to recorder.Sink) *worker {
 	return &worker{clientSpec: s, gate: newClientGate(), recorder: &recorder.Worker{
-		Client: recorder.Client{Name: s.Name, Sink: to, Now: now}, Rand: rand.New(rand.NewPCG(s.Seed, 0)),
+		Name: s.Name, Sink: to, Now: now, Rand: rand.New(rand.NewPCG(s.Seed, 0)),
 		TTL: s.TTL, Pace: 12 * time.Millisecond, Pinned: s.Pinned, MustYield: s.mustYield,
 	}}
 }

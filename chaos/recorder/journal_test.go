@@ -77,7 +77,7 @@ func TestJournalRecordsWhenHoldEndsAndFlagsRejectedTokenOfValidHolder(t *testing
 		if err := j.Write("y", newest); err != nil {
 			t.Fatal(err)
 		}
-		w := &Worker{Client: Client{Name: "x", Sink: j, Now: now}}
+		w := &Worker{Name: "x", Sink: j, Now: now}
 		j.Begin(check.Operation{})
 		w.Hold(t.Context(), c.grant, time.Millisecond, "y")
 		if until := j.Operations()[0].Until - time.Hour; until < c.from || until > c.to {

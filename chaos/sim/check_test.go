@@ -183,7 +183,7 @@ func TestCheckerDetectsAckOrRetryAfterFailedLogSync(t *testing.T) {
 
 func TestLogLossCheckDetectsLostOrChangedEntriesAndVotes(t *testing.T) {
 	log := func(base uint64, entries ...uint64) logContents {
-		c := logContents{Contents: wal.Contents{State: []byte("s"), Base: base, BaseTerm: 1}}
+		c := logContents{State: []byte("s"), Base: base, BaseTerm: 1}
 		for _, i := range entries {
 			c.Entries = append(c.Entries, wal.Entry{Index: i, Term: 1, Data: []byte{byte(i)}})
 		}

@@ -47,7 +47,7 @@ func newJobs(w *world) {
 	j := &jobs{w: w, decidedAt: map[string]time.Duration{}}
 	w.jobs = j
 	for i := range jobCallers {
-		c := &jobCaller{jobs: j, client: client{process: newProcess(w, 1<<21+i, w.newRNG(rngJobs, uint64(i)))}}
+		c := &jobCaller{jobs: j, process: newProcess(w, 1<<21+i, w.newRNG(rngJobs, uint64(i)))}
 		if i == 0 {
 			c.off = randomDuration(c.rng, -time.Hour, time.Hour)
 			if c.withProbability(0.5) {

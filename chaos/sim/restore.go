@@ -93,7 +93,7 @@ func checkOldSessionRejected(m *machine.Machine, last sessions.ID) error {
 	entry := (&machine.Header{Level: m.Level()}).Append(nil)
 	entry = machine.Command{Origin: 1, Request: 1, AuthRevision: m.PermissionTable().AuthRevision(), Op: open}.Append(entry)
 	for i, id := range []sessions.ID{last, m.Sessions().LastID() + 1} {
-		ask := &machine.Acquire{Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "after the restore"}}}
+		ask := &machine.Acquire{Session: id, Sequence: 1, Items: []locks.Item{{Name: "after the restore"}}}
 		entry = machine.Command{Origin: 1, Request: uint64(i + 2), AuthRevision: m.PermissionTable().AuthRevision(), Op: ask}.Append(entry)
 	}
 	index, term := m.Applied()

@@ -253,7 +253,7 @@ type call struct {
 
 func (c *client) newCall(kind string, request any, then func(*api.Response)) *call {
 	c.calls++
-	return &call{Call: service.Call{Kind: requestKinds[kind], ID: c.calls}, of: c, request: request, then: then}
+	return &call{Kind: requestKinds[kind], ID: c.calls, of: c, request: request, then: then}
 }
 
 // sendUnary sends a call to a node over a separate connection.

@@ -269,8 +269,8 @@ func TestRequestGetsNoResponseBeforeItIsCommitted(t *testing.T) {
 		c.runRound(1, 0)
 		c.submitOp(by, acquireOp(1, 1, "a"))
 		c.runRound(1, 0)
-		release := &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a", Token: 1}
-		cancel := &machine.Cancel{Request: machine.Request{Session: 1, Sequence: 3}, Claim: 1}
+		release := &machine.Release{Session: 1, Sequence: 2, Name: "a", Token: 1}
+		cancel := &machine.Cancel{Session: 1, Sequence: 3, Claim: 1}
 		for _, op := range []machine.Op{
 			acquireOp(1, 4, "b"), release, cancel, putOp("k"), &machine.EndSession{Session: 1, Why: locks.Closed},
 		} {

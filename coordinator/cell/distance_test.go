@@ -53,7 +53,7 @@ func TestForwardingRetryDelayGrowsWithCommandSize(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
 		put := store.Op{Put: &store.PutOp{Key: "k", Value: make([]byte, valueBytes)}}
-		c.submitOp(2, &machine.Txn{Request: machine.Request{Session: 1, Sequence: 1}, Txn: store.Txn{Success: []store.Op{put}}})
+		c.submitOp(2, &machine.Txn{Session: 1, Sequence: 1, Txn: store.Txn{Success: []store.Op{put}}})
 		for copies := 0; copies < 2 && c.now < 20*time.Second; {
 			c.now += 100 * time.Millisecond
 			c.cells[2].Tick(c.now)

@@ -23,7 +23,7 @@ func TestLockReleaseIsAppliedWhileWritesWaitForDiskSpace(t *testing.T) {
 	for _, outcome := range []string{"ok", "no space"} {
 		c.cells[1].SetDisksFull(true)
 		local, forwarded := c.submitOp(1, putOp("a")), c.submitOp(2, putOp("b"))
-		release := c.submitOp(2, &machine.Release{Request: machine.Request{Session: 7, Sequence: 1}, Name: "a", Token: 1})
+		release := c.submitOp(2, &machine.Release{Session: 7, Sequence: 1, Name: "a", Token: 1})
 		turns()
 		expectOutcome(t, local, "waits")
 		expectOutcome(t, forwarded, "waits")
@@ -52,7 +52,7 @@ func TestFullDisksRejectWritesButAllowAuditAndLoginCommands(t *testing.T) {
 	c.cells[1].SetDisksFull(true)
 	for _, op := range []machine.Op{
 		&machine.RecordAudit{Action: machine.ActionReplace, Kind: rbac.Cluster, Name: "member n3", Outcome: machine.Begun},
-		&machine.Login{Login: rbac.Login{ID: "aaaaaaaaaaaaaaaa"}},
+		&machine.Login{ID: "aaaaaaaaaaaaaaaa"},
 	} {
 		write, local, forwarded := c.submitOp(2, putOp("a")), c.submitOp(1, op), c.submitOp(2, op)
 		for range 3 {

@@ -236,7 +236,7 @@ func openSession(n byte, ttl uint64) *machine.OpenSession {
 }
 
 func acquireOp(id sessions.ID, q sessions.Sequence, n locks.Name) *machine.Acquire {
-	return &machine.Acquire{Request: machine.Request{Session: id, Sequence: q}, Items: []locks.Item{{Name: n}}}
+	return &machine.Acquire{Session: id, Sequence: q, Items: []locks.Item{{Name: n}}}
 }
 
 // putOp returns a transaction that writes a key and has no sequence number.

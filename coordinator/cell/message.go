@@ -1,7 +1,7 @@
 package cell
 
 import (
-	"sort"
+	"slices"
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/record"
@@ -29,7 +29,7 @@ func encodeKeepAlives(keepAlives map[sessions.ID]uint64, urgent bool) []byte {
 	for id := range keepAlives {
 		ids = append(ids, id)
 	}
-	sort.Slice(ids, func(i, j int) bool { return ids[i] < ids[j] })
+	slices.Sort(ids)
 	b := record.AppendUint([]byte{messageKeepAlives}, uint64(len(ids)))
 	for _, id := range ids {
 		b = record.AppendUint(b, id)

@@ -47,7 +47,7 @@ func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 	if p := r.applyAuthorizedAt(t, old, restrict); p.Code != OK {
 		t.Fatalf("revoking the role returned code %d (%s), want OK", p.Code, p.Message)
 	}
-	claim := &Acquire{Request: Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "l"}}}
+	claim := &Acquire{Session: 1, Sequence: 1, Items: []locks.Item{{Name: "l"}}}
 	if p := r.applyAuthorizedAt(t, old, claim); p.Code != Outdated || r.m.Locks().Get("l") != nil {
 		t.Errorf("an acquire authorized before the revocation returned code %d and left the lock %v, want Outdated and no lock",
 			p.Code, r.m.Locks().Get("l"))
@@ -61,11 +61,11 @@ func TestBlockingAnIdentityEndsItsWaitsButKeepsItsLocks(t *testing.T) {
 	now := r.m.PermissionTable().AuthRevision()
 	mine := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session
 	other := r.applyAuthorizedAt(t, now, openSessionOp(2, "a/y")).Session
-	held := &Acquire{Request: Request{Session: mine, Sequence: 1}, Items: []locks.Item{{Name: "mine"}}}
-	taken := &Acquire{Request: Request{Session: other, Sequence: 1}, Items: []locks.Item{{Name: "taken"}}}
-	awaited := &Acquire{Request: Request{Session: mine, Sequence: 2}, Items: []locks.Item{{Name: "taken"}}}
-	stands := &Campaign{Request: Request{Session: mine, Sequence: 3}, Name: "e"}
-	for _, op := range []Op{held, taken, &Campaign{Request: Request{Session: other, Sequence: 2}, Name: "e"}, awaited, stands} {
+	held := &Acquire{Session: mine, Sequence: 1, Items: []locks.Item{{Name: "mine"}}}
+	taken := &Acquire{Session: other, Sequence: 1, Items: []locks.Item{{Name: "taken"}}}
+	awaited := &Acquire{Session: mine, Sequence: 2, Items: []locks.Item{{Name: "taken"}}}
+	stands := &Campaign{Session: mine, Sequence: 3, Name: "e"}
+	for _, op := range []Op{held, taken, &Campaign{Session: other, Sequence: 2, Name: "e"}, awaited, stands} {
 		if p := r.applyAuthorizedAt(t, now, op); p.Code != OK {
 			t.Fatalf("%T returned code %d (%s), want OK", op, p.Code, p.Message)
 		}

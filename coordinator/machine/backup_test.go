@@ -76,7 +76,7 @@ func TestBackupRestoresSameStateAsFullSnapshot(t *testing.T) {
 				err = m.Renew(Renewal{CellIncarnation: 7, Millis: millis})
 			} else { // The restore exports the cell to a second backup, which the node loads.
 				m = loadBackup(rt, m, readSnapshot(snapshot(m)))
-				err = m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{CellIncarnation: 7, CreatedMillis: millis, Level: Newest}})
+				err = m.InitFromBackup(&CellRow{Name: "c", CellIncarnation: 7, CreatedMillis: millis, Level: Newest})
 			}
 			if err != nil {
 				rt.Fatal(err)

@@ -183,8 +183,8 @@ func machineWithLocks(b testing.TB, n int) *Machine {
 			id := sessions.ID(i%(n/10) + 1)
 			e = Command{
 				Op: &Acquire{
-					Request: Request{Session: id, Sequence: sessions.Sequence(i/(n/10) + 1)},
-					Items:   []locks.Item{{Name: locks.Name(fmt.Sprintf("held/%08d", i))}},
+					Session: id, Sequence: sessions.Sequence(i/(n/10) + 1),
+					Items: []locks.Item{{Name: locks.Name(fmt.Sprintf("held/%08d", i))}},
 				},
 			}.Append(e)
 			i++
@@ -236,7 +236,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	index, _ := m.Applied()
 	e := (&Header{}).Append(nil)
 	for i := range 128 {
-		e = Command{Op: &Release{Request: Request{Session: sessions.ID(i + 1)}, Name: "nobody's", Token: 1}}.Append(e)
+		e = Command{Op: &Release{Session: sessions.ID(i + 1), Name: "nobody's", Token: 1}}.Append(e)
 	}
 	var longest, all time.Duration
 	turns := 0

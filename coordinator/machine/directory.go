@@ -272,7 +272,9 @@ func (c *CellRow) markDeleted() {
 	*c = CellRow{
 		Number:          c.Number,
 		Name:            c.Name,
-		Origin:          Origin{CreatedMillis: c.CreatedMillis, Lead: c.Lead, Nonce: c.Nonce},
+		CreatedMillis:   c.CreatedMillis,
+		Lead:            c.Lead,
+		Nonce:           c.Nonce,
 		Left:            slices.Concat(c.Left, c.Leaving, c.Wanted),
 		LastIncarnation: c.LastIncarnation,
 		Quorum:          c.Quorum,

@@ -69,7 +69,7 @@ func TestRetriedOpenSessionAcquiresItsLockOnlyOnce(t *testing.T) {
 	if got := again[1].Claim.Token; got != token {
 		t.Errorf("the acquire, retried as a separate command, returned token %d, want %d", got, token)
 	}
-	release := &Release{Request: Request{Session: first[0].Session, Sequence: 2, Acked: 1}, Name: "x", Token: token}
+	release := &Release{Session: first[0].Session, Sequence: 2, Acked: 1, Name: "x", Token: token}
 	again = applyOps(t, r.m, release, holder, waiter)
 	if c := again[1].FirstClaim.Claim; c != nil {
 		t.Errorf("after the release, the former holder's retry got the lock request %+v, want none", c)

@@ -152,7 +152,7 @@ func waitingClaimRow(tb testing.TB) (row []byte) {
 	}
 	for nonce := range byte(2) {
 		session := apply(&OpenSession{Nonce: sessions.Nonce{nonce + 1}, TTL: 1000}).Session
-		apply(&Acquire{Request: Request{Session: session, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
+		apply(&Acquire{Session: session, Sequence: 1, Items: []locks.Item{{Name: "a"}}})
 	}
 	m.Store().Rows(tableClaim, nil, func(_, value string) bool {
 		row = []byte(value)

@@ -48,11 +48,11 @@ func TestCostOfSharedLockInBytesWrittenIsIndependentOfHolders(t *testing.T) {
 				}
 				return out.Results[0].Reply
 			}
-			p := do(&Acquire{Request: Request{Session: 2, Sequence: 1}, Items: []locks.Item{how}})
+			p := do(&Acquire{Session: 2, Sequence: 1, Items: []locks.Item{how}})
 			if p.Claim == nil || !p.Claim.Granted {
 				t.Fatalf("the acquire beside %d holders got the reply %+v, want a grant", others, p)
 			}
-			p = do(&Release{Request: Request{Session: 2, Sequence: 2}, Name: how.Name, Token: p.Claim.Token})
+			p = do(&Release{Session: 2, Sequence: 2, Name: how.Name, Token: p.Claim.Token})
 			if p.Code != OK {
 				t.Fatalf("the release beside %d holders got the reply %+v, want OK", others, p)
 			}
@@ -99,7 +99,7 @@ func TestSharedHoldersMoveToSeparateRowsAfterFeatureLevelUpgrade(t *testing.T) {
 	check(0, many) // the level change alone rewrites nothing
 	first := a.m.Locks().Get("many").Holder().Token
 	a.entry = Command{
-		Op: &Release{Request: Request{Session: 1, Sequence: many + 2}, Name: "many", Token: first},
+		Op: &Release{Session: 1, Sequence: many + 2, Name: "many", Token: first},
 	}.Append(a.h.Append(a.entry[:0]))
 	a.applyEntry(t)
 	check(many-1, many-1)

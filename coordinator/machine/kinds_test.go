@@ -19,7 +19,7 @@ func (o *renumberedOp) kind() byte { return o.number }
 func TestNewCommandKindsDecodeOnlyAtUnreleasedFeatureLevel(t *testing.T) {
 	newRenumbered := func(kind byte) Op { return &renumberedOp{number: kind} }
 	for kind := int(kindReleaseHandle) + 1; kind <= 255; kind++ {
-		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
+		op := &renumberedOp{Release{Session: 1, Sequence: 2, Name: "a", Token: 3, Ended: true}, byte(kind)}
 		want := Command{Origin: 4, Request: 5, AuthRevision: 6, Op: op}
 		encoded := want.Append(nil)[4:]
 		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, openLevel)

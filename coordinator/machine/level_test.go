@@ -250,7 +250,7 @@ func TestCellFromBackupStartsAtFeatureLevelSetAtCreation(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, CellIncarnation: 1, CreatedMillis: year2027}})
+		err := m.InitFromBackup(&CellRow{Name: "c", Level: test.row, CellIncarnation: 1, CreatedMillis: year2027})
 		if (err != nil) != test.rejected {
 			t.Errorf("backup of level %d, cell of level %d: InitFromBackup returned the error %v, want %s",
 				test.backup, test.row, err, map[bool]string{true: "an error", false: "no error"}[test.rejected])

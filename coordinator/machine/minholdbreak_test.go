@@ -14,9 +14,9 @@ func TestBreakAfterRestoreEndsMinimumHoldButNotLockDelay(t *testing.T) {
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session
 	grant := applyAt(t, m, year2027, &Acquire{
-		Request: Request{Session: id, Sequence: 1},
-		Items:   []locks.Item{{Name: "a"}},
-		Hold:    Hold{Min: 3_600_000},
+		Session: id, Sequence: 1,
+		Items: []locks.Item{{Name: "a"}},
+		Min:   3_600_000,
 	})
 	if err := m.Renew(Renewal{CellIncarnation: 1, Millis: year2027}); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ func TestRestoredSessionsElectionsAndResizesPinNoBlockOfTheStore(t *testing.T) {
 	defer restored.Close()
 	for _, op := range []Op{
 		&OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000, Labels: sessions.Labels{{Key: "host", Value: "worker"}}},
-		&Campaign{Request: Request{Session: 1, Sequence: 1}, Name: "election"},
+		&Campaign{Session: 1, Sequence: 1, Name: "election"},
 		&Resize{Name: "semaphore", Capacity: 3, Reason: "more workers"},
 	} {
 		if p := applyAt(t, m, year2027, op); p.Code != OK {

@@ -95,7 +95,7 @@ func TestGlobalQuotaAppliesToAnonymousClients(t *testing.T) {
 	}
 	// An identity that presents a session's nonce becomes the owner of the session and of its locks.
 	expectQuotaResult(t, applyOps(t, r.m, &Acquire{
-		Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}},
+		Session: p[0].Session, Sequence: 1, Items: []locks.Item{{Name: "l"}},
 	})[0], "")
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(1, "b/x"))[0], "")
 	if used := r.m.Used("b/"); used[rbac.OpenSessions] != 1 || used[rbac.HeldLocks] != 1 {
@@ -114,7 +114,7 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	sequence := map[sessions.ID]sessions.Sequence{}
 	ask := func(id sessions.ID, try bool, names ...locks.Name) Reply {
 		sequence[id]++
-		o := &Acquire{Request: Request{Session: id, Sequence: sequence[id]}, Try: try}
+		o := &Acquire{Session: id, Sequence: sequence[id], Try: try}
 		for _, n := range names {
 			o.Items = append(o.Items, locks.Item{Name: n})
 		}
@@ -122,7 +122,7 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	}
 	stand := func(id sessions.ID, name locks.Name) Reply {
 		sequence[id]++
-		return applyOps(t, r.m, &Campaign{Request: Request{Session: id, Sequence: sequence[id]}, Name: name})[0]
+		return applyOps(t, r.m, &Campaign{Session: id, Sequence: sequence[id], Name: name})[0]
 	}
 	expectQuotaResult(t, ask(b, false, "1", "2", "3"), "")
 	expectQuotaResult(t, ask(a, false, "4", "5", "6"), "a/: 0 of 2 locks")
@@ -148,7 +148,7 @@ func TestLockRequestsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // another waiting claim could lead to four held locks
 	sequence[a]++
 	expectQuotaResult(t, applyOps(t, r.m, &Release{
-		Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token,
+		Session: a, Sequence: sequence[a], Name: "4", Token: held.Claim.Token,
 	})[0], "")
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
@@ -204,7 +204,7 @@ func TestPerIdentityQuotaRejectsOnlyTheIdentityThatExceedsIt(t *testing.T) {
 		expectQuotaResult(t, p[i], want)
 	}
 	lock := func(s sessions.ID, n sessions.Sequence, name string) *Acquire {
-		return &Acquire{Request: Request{Session: s, Sequence: n}, Items: []locks.Item{{Name: locks.Name(name)}}}
+		return &Acquire{Session: s, Sequence: n, Items: []locks.Item{{Name: locks.Name(name)}}}
 	}
 	p = applyOps(t, r.m, lock(1, 1, "x"), lock(2, 1, "y"), lock(3, 1, "y"))
 	for i, want := range []string{"", "a: 1 of 1 locks", ""} {

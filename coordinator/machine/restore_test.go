@@ -165,7 +165,7 @@ func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
-	applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
+	applyAt(t, m, year2027, &Acquire{Session: id, Sequence: 1, Items: []locks.Item{{Name: "a"}}})
 	if err := m.Renew(Renewal{CellIncarnation: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}

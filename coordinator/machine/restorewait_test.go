@@ -12,7 +12,7 @@ import (
 func holdFor(t *testing.T, m *Machine, nonce byte, delayMillis uint64, items ...locks.Item) locks.Token {
 	t.Helper()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 24 * 3_600_000}).Session
-	p := applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: items, Delay: delayMillis, Try: true})
+	p := applyAt(t, m, year2027, &Acquire{Session: id, Sequence: 1, Items: items, Delay: delayMillis, Try: true})
 	if p.Code != OK {
 		t.Fatalf("acquiring %v got the reply %+v, want OK", items, p)
 	}

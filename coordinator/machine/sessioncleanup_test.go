@@ -20,15 +20,15 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 			name := fmt.Sprintf("lock/%06d", i)
 			a.entry = Command{
 				Op: &Acquire{
-					Request: Request{Session: 1, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)},
-					Items:   []locks.Item{{Name: locks.Name(name)}},
+					Session: 1, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i),
+					Items: []locks.Item{{Name: locks.Name(name)}},
 				},
 			}.Append(a.entry)
 			if i%100 == 0 {
 				a.entry = Command{
 					Op: &Acquire{
-						Request: Request{Session: 2, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)},
-						Items:   []locks.Item{{Name: locks.Name(name)}},
+						Session: 2, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i),
+						Items: []locks.Item{{Name: locks.Name(name)}},
 					},
 				}.Append(a.entry)
 			}
@@ -62,7 +62,7 @@ func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
 			if a.m.Sessions().Get(1) != nil {
 				t.Fatal("the session is still open after EndSession")
 			}
-			last := &Acquire{Request: Request{Session: 1, Sequence: sessions.Sequence(x.each)}, Items: []locks.Item{{Name: "repeated"}}}
+			last := &Acquire{Session: 1, Sequence: sessions.Sequence(x.each), Items: []locks.Item{{Name: "repeated"}}}
 			if p := last.apply(a.m); p.Code != SessionNotFound {
 				t.Errorf("a retried acquire of the ended session got the reply %+v, want SessionNotFound", p)
 			}
@@ -84,8 +84,8 @@ func TestClosedSessionIsCleanedUpInBatchesOnlyIfItHasManyLocks(t *testing.T) {
 					Origin:  1,
 					Request: 1,
 					Op: &Acquire{
-						Request: Request{Session: 2, Sequence: sessions.Sequence(1_000_000 + entries), Acked: 999_999},
-						Items:   []locks.Item{{Name: free}},
+						Session: 2, Sequence: sessions.Sequence(1_000_000 + entries), Acked: 999_999,
+						Items: []locks.Item{{Name: free}},
 					},
 				}.Append(a.h.Append(a.entry[:0]))
 				out = a.applyEntry(t)
@@ -126,11 +126,11 @@ func TestMassExpiryOfWaitsAndSessionsIsSpreadOverSeveralLogEntries(t *testing.T)
 	a := newEntryApplier(t, n+1)
 	a.h.Level = Newest
 	a.entry = Command{
-		Op: &Acquire{Request: Request{Session: n + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}},
+		Op: &Acquire{Session: n + 1, Sequence: 1, Items: []locks.Item{{Name: "held"}}},
 	}.Append(a.h.Append(a.entry[:0]))
 	for id := range sessions.ID(n) {
 		a.entry = Command{
-			Op: &Acquire{Request: Request{Session: id + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}, Wait: 1000},
+			Op: &Acquire{Session: id + 1, Sequence: 1, Items: []locks.Item{{Name: "held"}}, Wait: 1000},
 		}.Append(a.entry)
 	}
 	a.applyEntry(t)
@@ -182,7 +182,7 @@ func TestClosedSessionsShareCleanupBatches(t *testing.T) {
 		for i := range sessions.Sequence(each) {
 			name := locks.Name(fmt.Sprint("lock/", id, "/", i))
 			a.entry = Command{
-				Op: &Acquire{Request: Request{Session: id + 1, Sequence: i + 1, Acked: i}, Items: []locks.Item{{Name: name}}},
+				Op: &Acquire{Session: id + 1, Sequence: i + 1, Acked: i, Items: []locks.Item{{Name: name}}},
 			}.Append(a.entry)
 		}
 		a.applyEntry(t)

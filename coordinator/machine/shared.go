@@ -55,7 +55,7 @@ type commandState struct {
 
 // newCommandState returns an empty state without a store. The store must be created with the options in the result's limits.
 func newCommandState(l Limits) *commandState {
-	s := &commandState{limits: l, cellMeta: cellMeta{level: Oldest}, sessions: sessions.NewTable(l.Sessions)}
+	s := &commandState{limits: l, level: Oldest, sessions: sessions.NewTable(l.Sessions)}
 	s.limits.Store.Disposable, s.limits.Store.Moved = s.isDisposable, s.correctionSince
 	return s
 }

@@ -73,7 +73,7 @@ func TestSnapshotExcludesChangesMadeWhileItIsRead(t *testing.T) {
 		}
 		hear(1) // from here on, the rows in the store are older than the sessions
 		long := &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: make([]byte, 100<<10)}}}}}
-		get := &Txn{Request: Request{Session: 150, Sequence: 1}, Txn: store.Txn{Success: []store.Op{{Range: &store.Query{Key: "k"}}}}}
+		get := &Txn{Session: 150, Sequence: 1, Txn: store.Txn{Success: []store.Op{{Range: &store.Query{Key: "k"}}}}}
 		a.entry = Command{Op: get}.Append(Command{Op: long}.Append(a.entry)) // a row that is larger than one piece of a snapshot
 		a.applyEntry(t)
 		hear(1)
@@ -89,9 +89,9 @@ func TestSnapshotExcludesChangesMadeWhileItIsRead(t *testing.T) {
 		for id := sessions.ID(1); id <= n; id += 5 {
 			a.entry = Command{
 				Op: &Acquire{
-					Request: Request{Session: id, Sequence: 2, Acked: sessions.Sequence(id % 2)},
-					Items:   []locks.Item{{Name: "a"}},
-					Wait:    1000,
+					Session: id, Sequence: 2, Acked: sessions.Sequence(id % 2),
+					Items: []locks.Item{{Name: "a"}},
+					Wait:  1000,
 				},
 			}.Append(a.entry)
 		}

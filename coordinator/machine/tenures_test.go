@@ -54,7 +54,7 @@ func (x *tenureRecorder) acquireLock(how locks.Item) PastTenure {
 	x.t.Helper()
 	labels := sessions.Labels{{Key: "run", Value: fmt.Sprint(x.sequence)}}
 	c := x.applyOp(&Acquire{Request: x.nextRequest(), Items: []locks.Item{how}, Labels: labels}).Claim
-	return PastTenure{Tenure: locks.Tenure{Token: c.Token, Session: 1}, Labels: labels, From: c.Revision, Since: c.Since}
+	return PastTenure{Token: c.Token, Session: 1, Labels: labels, From: c.Revision, Since: c.Since}
 }
 
 // endTenure ends a tenure. A broken tenure gets a note.
@@ -205,7 +205,7 @@ func TestPastLockHoldersSurviveStepwiseCompaction(t *testing.T) {
 	for i := range sessions.Sequence(40) {
 		how := locks.Item{Name: locks.Name(fmt.Sprint("lock", i)), Mode: []locks.Mode{locks.Exclusive, locks.Shared}[i%2]}
 		names = append(names, how.Name)
-		x.applyOp(&Acquire{Request: Request{Session: 2, Sequence: i + 1, Acked: i}, Items: []locks.Item{how}})
+		x.applyOp(&Acquire{Session: 2, Sequence: i + 1, Acked: i, Items: []locks.Item{how}})
 		if how.Mode == locks.Shared {
 			x.acquireLock(how)
 		}

@@ -18,7 +18,7 @@ func TestTxnWithUnlocksWritesKeyAndReleasesLocksInOneRevision(t *testing.T) {
 	acquire := func(name locks.Name, client string, mode locks.Mode) {
 		sequence++
 		applyOps(t, m, &Acquire{
-			Request: Request{Session: id, Sequence: sequence}, Items: []locks.Item{{Name: name, Mode: mode}},
+			Session: id, Sequence: sequence, Items: []locks.Item{{Name: name, Mode: mode}},
 			Labels: sessions.Labels{{Key: "client", Value: client}}, Delay: 5000,
 		})
 	}
@@ -89,7 +89,7 @@ func TestOverlappingUnlocksSelectParkedLockOnce(t *testing.T) {
 	id := applyOps(t, m, openSessionOp(1, ""))[0].Session
 	for i, name := range []locks.Name{"a", "b"} {
 		applyOps(t, m, &Acquire{
-			Request: Request{Session: id, Sequence: sessions.Sequence(i + 1)}, Items: []locks.Item{{Name: name}},
+			Session: id, Sequence: sessions.Sequence(i + 1), Items: []locks.Item{{Name: name}},
 			Labels: sessions.Labels{{Key: "client", Value: "consul"}},
 		})
 	}

@@ -65,8 +65,8 @@ func (h *restoreHistory) simulateWork() {
 			}
 			id := applyAt(h.t, m, h.millis, open).Session
 			applyAt(h.t, m, h.millis, &Acquire{
-				Request: Request{Session: id, Sequence: 1},
-				Items:   []locks.Item{{Name: locks.Name(fmt.Sprint(id))}},
+				Session: id, Sequence: 1,
+				Items: []locks.Item{{Name: locks.Name(fmt.Sprint(id))}},
 			})
 		}
 		h.highest = max(h.highest, m.highestCounter())

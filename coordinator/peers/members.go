@@ -254,11 +254,10 @@ func RejectChange(code api.Code, format string, args ...any) error {
 
 // memberError converts the error of a membership change to an API error.
 func memberError(err error) *api.Error {
-	var known *changeRejectedError
 	if err == nil {
 		return nil
 	}
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*changeRejectedError](err); ok {
 		return apierror.New(known.code, "%s", known.text)
 	}
 	text := strings.TrimPrefix(err.Error(), "raftnode: ")

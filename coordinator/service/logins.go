@@ -156,7 +156,7 @@ func (ls *loginHandler) onPasswordCompared(key string, right bool) {
 	var random [accesstoken.Random]byte
 	ls.cfg.Secrets.Random(random[:])
 	token := accesstoken.New(random)
-	op := &machine.Login{Login: rbac.Login{ID: token.ID(), Identity: known.Identity, Hash: token.Hash(), Salt: known.Salt}}
+	op := &machine.Login{ID: token.ID(), Identity: known.Identity, Hash: token.Hash(), Salt: known.Salt}
 	from := ls.authorizer.auditActor(c.Caller, c.Address)
 	ls.cell.SubmitCommand(ls.now(), machine.Command{Sender: from, Op: op}, func(p machine.Reply, err error) {
 		ls.logAudit(from, p.Audit)

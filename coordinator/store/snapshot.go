@@ -65,7 +65,7 @@ func (s *Store) Snapshot() *Snapshot {
 	if s.inBatch {
 		panic("store: snapshot within a batch")
 	}
-	w := &Snapshot{s: s, snapshotProgress: snapshotProgress{preimages: ordered.NewMap[string, preimage]()}}
+	w := &Snapshot{s: s, preimages: ordered.NewMap[string, preimage]()}
 	flags := uint64(0)
 	if s.quotaReached {
 		flags |= flagFull

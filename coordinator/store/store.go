@@ -83,7 +83,7 @@ func newWithLayout(o Options, layout rowLayout) *Store {
 	if o.DropEvents == 0 {
 		o.DropEvents = defaultDropEvents
 	}
-	s := &Store{rows: rows{options: o, engine: newEngine(), chunkTails: map[string]chunkParts{}}, sessionKeyIndex: sessionKeyIndex{}}
+	s := &Store{options: o, engine: newEngine(), chunkTails: map[string]chunkParts{}, sessionKeyIndex: sessionKeyIndex{}}
 	s.table = newRowTable(layout, &s.engine)
 	s.history.rows, s.pathQuotas.rows = &s.rows, &s.rows
 	s.revision = 1

@@ -105,7 +105,7 @@ func (p *UI) addElection(f *frame, t *tab) {
 // addSession adds a session and its oldest claims to the frame. A session that the viewer may not see is reported as not found.
 func (p *UI) addSession(f *frame, t *tab) {
 	c, n := p.catalog, t.request.session()
-	fact, claims := sessionDetails{sessionRow: sessionRow{ID: jsonID(n)}}, &table{}
+	fact, claims := sessionDetails{ID: jsonID(n)}, &table{}
 	if s := c.m.Sessions().Get(n); s != nil && t.maySeeSession(n) {
 		fact.sessionRow, fact.Found = c.sessionRow(SessionName(n))
 		fact.MayEnd, fact.AllLabels, fact.Identity = t.mayPerform(EndSession, sessionText(n)), allLabels(s.Labels), s.Owner()

@@ -16,7 +16,7 @@ import (
 
 func campaignOp(session, sequence int, value, host string) *machine.Campaign {
 	return &machine.Campaign{
-		Request: machine.Request{Session: sessions.ID(session), Sequence: sessions.Sequence(sequence)}, Name: "primary",
+		Session: sessions.ID(session), Sequence: sessions.Sequence(sequence), Name: "primary",
 		Value: []byte(value), Labels: sessions.LabelsOf(map[string]string{"host": host}),
 	}
 }
@@ -106,7 +106,7 @@ func TestOverviewListsRecentlyReleasedLocks(t *testing.T) {
 	s := newPageHarness(t)
 	at := time.Now().Add(-time.Hour)
 	s.applyOpsAt(at, acquireOp(1, 1, "a/first"), acquireOp(1, 2, "b/second"), acquireOp(1, 3, "a/held"))
-	s.applyOpsAt(at.Add(time.Minute), &machine.Release{Request: machine.Request{Session: 1, Sequence: 4}, Name: "a/first", Token: 1})
+	s.applyOpsAt(at.Add(time.Minute), &machine.Release{Session: 1, Sequence: 4, Name: "a/first", Token: 1})
 	s.applyOps(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs", Force: true})
 	recent := s.nextFrame(Request{View: "overview"}).tables["recent"]
 	if !slices.Equal(recent.keys, []string{"b/second", "a/first"}) {

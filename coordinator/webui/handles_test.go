@@ -15,7 +15,7 @@ func TestLockDetachedFromItsClientCausesNoSessionExpiryWarning(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
-		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, Detach: true})
+		&machine.RenewHandle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}, Detach: true})
 	for range 300 {
 		s.applyOps() // Each entry advances the cluster time by a millisecond.
 	}
@@ -35,7 +35,7 @@ func TestLockRowsShowExpiryTimeOfLockHeldThroughHandle(t *testing.T) {
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
 		&machine.RenewHandle{
-			Handle:    machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}},
+			Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3},
 			TTLMillis: 60_000,
 			Detach:    true,
 		})

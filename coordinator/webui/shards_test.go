@@ -70,7 +70,7 @@ func TestShardWhoseOwnersKeepResigningCausesWarning(t *testing.T) {
 			s.applyOps(shardOp(2, 2*round+1, 2))
 			time.Sleep(d)
 			request := machine.Request{Session: 2, Sequence: sessions.Sequence(2*round + 2)}
-			s.applyOps(&machine.Resign{Leadership: machine.Leadership{Request: request, Name: "orders/2", Token: locks.Token(4 + round)}})
+			s.applyOps(&machine.Resign{Request: request, Name: "orders/2", Token: locks.Token(4 + round)})
 			time.Sleep(time.Second)
 		}
 		lead(0, time.Minute)

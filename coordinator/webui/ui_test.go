@@ -121,11 +121,9 @@ func (s *pageHarness) applyEntry(now time.Time, elapsed time.Duration, ops ...ma
 
 func acquireOp(session, sequence int, names ...string) *machine.Acquire {
 	a := &machine.Acquire{
-		Request: machine.Request{
-			Session:  sessions.ID(session),
-			Sequence: sessions.Sequence(sequence),
-			Acked:    sessions.Sequence(sequence - 1),
-		},
+		Session:  sessions.ID(session),
+		Sequence: sessions.Sequence(sequence),
+		Acked:    sessions.Sequence(sequence - 1),
 	}
 	a.Labels = sessions.Labels{{Key: "host", Value: fmt.Sprint("host-", session)}, {Key: "team", Value: "data"}}
 	for _, n := range names {
@@ -246,7 +244,7 @@ func TestViewUpdateReadsOnlyChangedLocksUnlessSearchIsNew(t *testing.T) {
 			0, 100, "job/077777",
 		},
 		{"the waiter cancels", func() *frame {
-			s.applyOps(&machine.Cancel{Request: machine.Request{Session: 2, Sequence: 2}, Claim: 1})
+			s.applyOps(&machine.Cancel{Session: 2, Sequence: 2, Claim: 1})
 			return s.nextFrame(Request{View: "locks"})
 		}, 1, many, ""},
 	} {
@@ -343,7 +341,7 @@ func TestLockViewShowsWhatHolderWaitsFor(t *testing.T) {
 	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
 	again.Cache, under.Under = true, []locks.Token{3}
 	s.applyOps(acquireOp(2, 1, "b"), acquireOp(1, 1, "a/x"), &machine.Release{
-		Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2,
+		Session: 1, Sequence: 2, Name: "a/x", Token: 2,
 	}, again, under)
 	all := Among{Has: func(string) bool { return true }}
 	some := &Part{Locks: Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
@@ -369,9 +367,9 @@ func TestSearchMatchesNamesAndLabels(t *testing.T) {
 	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), acquireOp(1, 2, "Backup/main"))
 	for i := range 2 {
 		s.applyOps(&machine.Campaign{
-			Request: machine.Request{Session: sessions.ID(i + 1), Sequence: 10},
-			Name:    "primary",
-			Labels:  sessions.LabelsOf(map[string]string{"host": fmt.Sprint("db-", i+1)}),
+			Session: sessions.ID(i + 1), Sequence: 10,
+			Name:   "primary",
+			Labels: sessions.LabelsOf(map[string]string{"host": fmt.Sprint("db-", i+1)}),
 		})
 	}
 	for search, want := range map[string][3]int{
@@ -395,15 +393,15 @@ func TestWarningsAreOrderedByImportance(t *testing.T) {
 		s.applyOpsAt(at, acquireOp(1, 2*i+1, "deploy"))
 		at = at.Add(time.Duration(minutes) * time.Minute)
 		s.applyOpsAt(at, &machine.Release{
-			Request: machine.Request{Session: 1, Sequence: sessions.Sequence(2*i + 2)},
-			Name:    "deploy",
-			Token:   locks.Token(i + 1),
+			Session: 1, Sequence: sessions.Sequence(2*i + 2),
+			Name:  "deploy",
+			Token: locks.Token(i + 1),
 		})
 	}
 	s.applyOpsAt(time.Now().Add(-14*time.Hour), acquireOp(1, 7, "deploy"))
 	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(2, 2, "fresh"))
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 60_000})
-	s.applyOps(&machine.Campaign{Request: machine.Request{Session: 3, Sequence: 1}, Name: "primary"})
+	s.applyOps(&machine.Campaign{Session: 3, Sequence: 1, Name: "primary"})
 	s.applyOps(&machine.EndSession{Session: 3, Why: locks.Ended})
 	p := s.nextFrame(Request{View: "overview"})
 	if got := p.tables["look"].keys; !slices.Equal(got, []string{"node/n2", "held/deploy", "lost/primary"}) {

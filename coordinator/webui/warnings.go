@@ -215,13 +215,13 @@ func (c *catalog) silentHolder(s *sessions.Session) (h warnings.SilentHolder, ok
 	}
 	r, _ := c.lockRow(string(oldest[0].Names(nil)[0]))
 	return warnings.SilentHolder{
-		Lock: warnings.Lock{
-			Name:     r.Name,
-			Host:     truncateText(labelValue(c.labelsOf(oldest[0]), "host")),
-			NextHost: r.NextHost,
-			Waiting:  r.Waiting,
-		},
-		Session: s.ID, LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond), Expiry: expiry,
+		Name:          r.Name,
+		Host:          truncateText(labelValue(c.labelsOf(oldest[0]), "host")),
+		NextHost:      r.NextHost,
+		Waiting:       r.Waiting,
+		Session:       s.ID,
+		LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond),
+		Expiry:        expiry,
 	}, true
 }
 

@@ -141,8 +141,7 @@ func (d *demo) logf(format string, args ...any) {
 
 // withStderr adds a failed program's standard error to its error.
 func withStderr(err error) error {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
 	}
 	return err

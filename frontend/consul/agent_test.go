@@ -12,7 +12,6 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator"
-	"github.com/conch-lock/conch/frontend"
 	"github.com/conch-lock/conch/testkit/inproc"
 	"github.com/conch-lock/conch/testkit/poll"
 	"github.com/conch-lock/conch/testkit/testnet"
@@ -26,7 +25,7 @@ func TestAgentNameIsDerivedFromClientAddress(t *testing.T) {
 			ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(local), Port: 7654})
 			r := httptest.NewRequestWithContext(ctx, "GET", "/v1/agent/self", nil)
 			r.RemoteAddr, r.Header[header] = remote, []string{value}
-			return (&httpCall{Client: frontend.Client{Local: nodes[node].Local}, request: r}).identifyMachine().name
+			return (&httpCall{Local: nodes[node].Local, request: r}).identifyMachine().name
 		}
 		for _, x := range []struct{ remote, header, value, want string }{
 			{"192.0.2.7:1000", "", "", "ip-192-0-2-7"},

@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -52,19 +53,10 @@ func (a *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*
 	switch user, e := a.UserGet(ctx, &pb.AuthUserGetRequest{Name: rootName}); {
 	case e != nil:
 		return nil, rpctypes.ErrGRPCRootUserNotExist
-	case !containsRoot(user.GetRoles()):
+	case !slices.Contains(user.GetRoles(), rootName):
 		return nil, rpctypes.ErrGRPCRootRoleNotExist
 	}
 	return nil, err
-}
-
-func containsRoot(roles []string) bool {
-	for _, r := range roles {
-		if r == rootName {
-			return true
-		}
-	}
-	return false
 }
 
 // AuthDisable disables authentication. Users and roles are kept.

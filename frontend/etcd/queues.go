@@ -113,7 +113,7 @@ func (q *queueServer) acquireWithLease(
 func (q *queueServer) enqueue(ctx context.Context, name []byte, lease int64, value []byte, keepValue bool) (*enqueuedEntry, error) {
 	prefix := append(bytes.Clone(name), '/')
 	key := []byte(locks.EtcdLockKey(string(name), sessions.ID(lease)))
-	p := &enqueuedEntry{queueEntry: queueEntry{prefix: prefix, key: key, lease: lease}}
+	p := &enqueuedEntry{prefix: prefix, key: key, lease: lease}
 	// Wait for the outcome even if the caller disconnects, so that acquire can delete the key. An abandoned key would
 	// block other waiters.
 	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), enqueueTimeout)

@@ -85,7 +85,7 @@ func invalidArgument(format string, args ...any) *api.Error {
 
 // pathParameters returns the names of the wildcards in the route's path.
 func (r route) pathParameters() (names []string) {
-	for _, segment := range strings.Split(r.path, "/") {
+	for segment := range strings.SplitSeq(r.path, "/") {
 		if name, ok := strings.CutPrefix(segment, "{"); ok {
 			names = append(names, strings.TrimSuffix(name, "}"))
 		}

@@ -48,7 +48,7 @@ func (f *server) registration() coordinator.Frontend {
 // serveConn serves a client connection until it closes.
 func (f *server) serveConn(conn *clientport.Conn) {
 	c := &connection{
-		server: f, conn: conn, id: f.lastConnID.Add(1), clientState: clientState{protocol: 2},
+		server: f, conn: conn, id: f.lastConnID.Add(1), protocol: 2,
 		replies: newReplyQueue(conn, &f.unreadBytes),
 		client:  frontend.Client{Local: f.local, Cell: f.cell, Who: coordinator.Caller{Address: conn.RemoteAddr(), Conn: conn}},
 	}

@@ -272,11 +272,9 @@ func FuzzCommands(f *testing.F) {
 	commands := newCommandTable()
 	f.Fuzz(func(t *testing.T, text, value string) {
 		v := &view{
-			readSet: &readSet{},
-			snapshot: snapshot{
-				nowMillis: 1,
-				keys:      map[string]storedKey{"redis/k": {value: value, revision: 1, session: 1, remainingMillis: 9}},
-			},
+			readSet:   &readSet{},
+			nowMillis: 1,
+			keys:      map[string]storedKey{"redis/k": {value: value, revision: 1, session: 1, remainingMillis: 9}},
 		}
 		for line := range strings.SplitSeq(text, ";") {
 			reply, _ := commands.runScriptCommand(v, strings.Split(line, " "))

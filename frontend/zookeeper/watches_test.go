@@ -167,7 +167,7 @@ func TestWatchBeyondCountOrByteLimitIsRejected(t *testing.T) {
 		"node":             func(ws *connWatches) { ws.conn.watchUsage.count.Store(maxNodeWatches - 1) },
 		"node bytes":       func(ws *connWatches) { ws.conn.watchUsage.bytes.Store(maxNodeWatchBytes - 2) },
 	} {
-		ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
+		ws := newWatches(&conn{server: &server{}})
 		fill(ws)
 		if err := errors.Join(ws.add(watchKey{"/a", dataWatch}, 1, nil), ws.add(watchKey{"/a", dataWatch}, 2, nil)); err != nil {
 			t.Errorf("%s: the last watch within the limit was rejected: %v", name, err)
@@ -234,7 +234,7 @@ func TestACLHidesChildWatchEventsOnlyUntilAddAuth(t *testing.T) {
 
 // TestChildWatchIgnoresACLOfAChangeOlderThanTheWatch checks a child watch that is set while a change with an earlier ACL is queued.
 func TestChildWatchIgnoresACLOfAChangeOlderThanTheWatch(t *testing.T) {
-	ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
+	ws := newWatches(&conn{server: &server{}})
 	closed := znode.ACL{{Perms: znode.Write, Scheme: znode.World, ID: "anyone"}}
 	err := errors.Join(ws.add(watchKey{"/a", childWatch}, 3, nil),
 		ws.trigger(&znodeChange{revision: 2, path: "/a", acl: closed, dataSet: true}))

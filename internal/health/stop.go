@@ -56,7 +56,7 @@ type cellVerdict struct {
 // show that a cell has lost it: a node that is cut off sees no quorum either.
 func (e Evidence) Stop(node string) StopAssessment {
 	newest := slices.MaxFunc(e.Views, compareViews)
-	j := StopAssessment{StopCheck: StopCheck{Reachable: e.responded(node), Member: newest.member(node) != nil}}
+	j := StopAssessment{Reachable: e.responded(node), Member: newest.member(node) != nil}
 	for _, c := range newest.Cells {
 		v := e.assessCell(newest, c, node)
 		j.add(c.Name, v)

@@ -107,16 +107,14 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 		end = last.Begin.Add(time.Millisecond)
 	}
 	return storedRun{
-		Run: Run{
-			Period:  Period{end, end},
-			Missed:  p.Missed,
-			Paused:  p.skippedEarlier,
-			Host:    "(paused)",
-			User:    p.User,
-			Started: p.From,
-			Ended:   &p.Until,
-			Exit:    &exit,
-		},
+		Period:  Period{end, end},
+		Missed:  p.Missed,
+		Paused:  p.skippedEarlier,
+		Host:    "(paused)",
+		User:    p.User,
+		Started: p.From,
+		Ended:   &p.Until,
+		Exit:    &exit,
 		Reason:  p.Reason,
 		Unknown: p.unknown,
 	}

@@ -105,7 +105,7 @@ func TestResultTimeoutIsGraceTimeWithinPeriod(t *testing.T) {
 		{24 * time.Hour, 12 * time.Hour, 12 * time.Hour},
 		{time.Hour, 2 * time.Hour, time.Hour},
 	} {
-		run := Run{Period: Period{End: time.Time{}.Add(tt.period)}, GraceMillis: tt.grace.Milliseconds()}
+		run := Run{End: time.Time{}.Add(tt.period), GraceMillis: tt.grace.Milliseconds()}
 		if got := ResultTimeout(run); got != tt.want {
 			t.Errorf("a period of %v with the grace time %v has the timeout %v, want %v", tt.period, tt.grace, got, tt.want)
 		}

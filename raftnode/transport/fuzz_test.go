@@ -119,7 +119,7 @@ func TestMessagesThatNeedTooMuchMemoryAreRejected(t *testing.T) {
 	}
 	full := &raftpb.Message{Type: raftpb.MsgApp.Enum()}
 	for i := range uint64(maxEntries) {
-		full.Entries = append(full.Entries, &raftpb.Entry{Term: proto.Uint64(1), Index: proto.Uint64(i)})
+		full.Entries = append(full.Entries, &raftpb.Entry{Term: proto.Uint64(1), Index: new(i)})
 	}
 	b, err := c.encode(nil, &frame{kind: kindRaft, group: 1, msg: full})
 	if err != nil {

@@ -301,8 +301,7 @@ func TestNodeIsExpelledWhenPeerRejectsItsDataDirectoryID(t *testing.T) {
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	err := receiveOrFail(t, a.expelled, "the Expelled call")
-	var refused *RejectedError
-	if !errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*RejectedError](err); !ok {
 		t.Errorf("the node was expelled with the error %v, want a RefusedError", err)
 	} else if refused.Rejection != RejectedDirectory || refused.Peer != 2 {
 		t.Errorf("the node was expelled with code %d by node %v, want code %d by node 2",

@@ -283,20 +283,20 @@ func receiveOrFail[T any](t testing.TB, from <-chan T, what string) T {
 }
 
 func heartbeatMessage(from, to raftnode.NodeID, commit uint64) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)),
-		Term: proto.Uint64(3), Commit: proto.Uint64(commit)}
+	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(from)), To: new(uint64(to)),
+		Term: proto.Uint64(3), Commit: new(commit)}
 }
 
 func appendMessage(from, to raftnode.NodeID, index uint64, data []byte) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)),
-		Term: proto.Uint64(3), LogTerm: proto.Uint64(3), Index: proto.Uint64(index), Commit: proto.Uint64(index),
-		Entries: []*raftpb.Entry{{Term: proto.Uint64(3), Index: proto.Uint64(index + 1), Data: data}}}
+	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(from)), To: new(uint64(to)),
+		Term: proto.Uint64(3), LogTerm: proto.Uint64(3), Index: new(index), Commit: new(index),
+		Entries: []*raftpb.Entry{{Term: proto.Uint64(3), Index: new(index + 1), Data: data}}}
 }
 
 func snapshotMessage(from, to raftnode.NodeID, index uint64) *raftpb.Message {
 	return &raftpb.Message{
-		Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)), Term: proto.Uint64(3),
-		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(index), Term: proto.Uint64(3)}},
+		Type: raftpb.MsgSnap.Enum(), From: new(uint64(from)), To: new(uint64(to)), Term: proto.Uint64(3),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(index), Term: proto.Uint64(3)}},
 	}
 }
 
@@ -317,7 +317,7 @@ func transportGoroutines() string {
 	buf := make([]byte, 1<<20)
 	buf = buf[:runtime.Stack(buf, true)]
 	var left []string
-	for _, g := range strings.Split(string(buf), "\n\n") {
+	for g := range strings.SplitSeq(string(buf), "\n\n") {
 		if strings.Contains(g, "testing.(*T)") || strings.Contains(g, "testing.tRunner") {
 			continue
 		}

@@ -224,11 +224,10 @@ func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 	for nth := 1; nth <= 2; nth++ {
 		m.Inject(memdisk.Fault{Kind: memdisk.OpRead, Nth: nth})
 		_, _, err := Open(m, testDir, smallSegments)
-		var corrupt *CorruptError
 		if !errors.Is(err, syscall.EIO) {
 			t.Fatalf("read %d failed: Open = %v, want %v", nth, err, syscall.EIO)
 		}
-		if errors.As(err, &corrupt) {
+		if _, ok := errors.AsType[*CorruptError](err); ok {
 			t.Fatalf("read %d failed: Open = %v, want an error that is not a CorruptError", nth, err)
 		}
 		if !strings.Contains(err.Error(), segmentName(1)) {
@@ -301,8 +300,7 @@ func FuzzFrames(f *testing.F) {
 			wantEntries(t, c.Entries, valid.Entries)
 		}
 		if err != nil {
-			var corrupt *CorruptError
-			if !errors.As(err, &corrupt) {
+			if _, ok := errors.AsType[*CorruptError](err); !ok {
 				t.Fatalf("Open = %v, want no error or a CorruptError", err)
 			}
 			return

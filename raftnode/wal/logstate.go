@@ -1,6 +1,9 @@
 package wal
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // logState summarizes the content of the log: the hard state, the snapshot marker, and the indexes and terms of the entries.
 // Batches are validated against it, and each segment header repeats part of it.
@@ -90,9 +93,9 @@ func (s *logState) term(index uint64) uint64 {
 	if index < s.first || index > s.last {
 		return 0
 	}
-	for i := len(s.terms) - 1; i >= 0; i-- {
-		if s.terms[i].index <= index {
-			return s.terms[i].term
+	for _, start := range slices.Backward(s.terms) {
+		if start.index <= index {
+			return start.term
 		}
 	}
 	return 0

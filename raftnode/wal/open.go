@@ -26,7 +26,7 @@ func Open(fsys disk.FS, dir string, o Options) (*Log, Contents, error) {
 		fs: fsys, dir: dir, identity: o.Identity,
 		segmentBytes: (o.SegmentBytes + frameAlign - 1) / frameAlign * frameAlign,
 		background:   o.Background,
-		logState:     logState{first: 1},
+		first:        1,
 		nextSeq:      1,
 	}
 	if l.background == nil {

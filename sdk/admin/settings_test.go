@@ -13,7 +13,7 @@ import (
 // TestSettingsChangeIsNotResentAfterDisconnect checks that only a read of the settings may be sent twice. A late copy of a change
 // could undo a later change.
 func TestSettingsChangeIsNotResentAfterDisconnect(t *testing.T) {
-	for change, want := range map[SettingsChange]bool{{}: true, {Settings: Settings{QuotaBytes: 64 << 20}}: false} {
+	for change, want := range map[SettingsChange]bool{{}: true, {QuotaBytes: 64 << 20}: false} {
 		var policies []bool
 		c := &Client{conn: conn{Do: func(_ context.Context, _, _ string, _ *api.Request, isIdempotent bool) (*api.Response, error) {
 			policies = append(policies, isIdempotent)

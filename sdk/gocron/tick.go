@@ -117,7 +117,7 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 		run.Under = h.Name()
 	}
 	b := &activeRun{
-		Run:    Run{Token: h.Token(), Due: t.dueTime(now)},
+		Token: h.Token(), Due: t.dueTime(now),
 		ticks:  t,
 		client: client,
 		holder: h,
@@ -191,7 +191,7 @@ func (t tickRecorder) readHistory(ctx context.Context, client *sdk.Client, job s
 		if err != nil {
 			return history{}, fmt.Errorf("conchcron: key %q must contain the time of the job's last run: %w", last.Key, err)
 		}
-		r.Put(t.schedule(), once.Run{Period: once.Period{Begin: ran, End: ran.Add(t.every)}, Attempt: 1, Started: ran})
+		r.Put(t.schedule(), once.Run{Begin: ran, End: ran.Add(t.every), Attempt: 1, Started: ran})
 	}
 	return history{record: r, clock: clock, modRevision: kv.ModRevision}, nil
 }

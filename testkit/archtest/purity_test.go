@@ -321,10 +321,10 @@ func (c *checker) isMap(e ast.Expr) bool {
 	if p, ok := t.(*types.TypeParam); ok { // ~map[K]V
 		found := false
 		if u, ok := p.Constraint().Underlying().(*types.Interface); ok {
-			for i := range u.NumEmbeddeds() {
-				if union, ok := u.EmbeddedType(i).(*types.Union); ok {
-					for j := range union.Len() {
-						_, m := union.Term(j).Type().Underlying().(*types.Map)
+			for embedded := range u.EmbeddedTypes() {
+				if union, ok := embedded.(*types.Union); ok {
+					for term := range union.Terms() {
+						_, m := term.Type().Underlying().(*types.Map)
 						found = found || m
 					}
 				}

@@ -65,7 +65,7 @@ func (c *Cell) submitRequest(request proto.Message, st *service.Stream, id uint6
 	c.inbox = append(c.inbox, it)
 	// The next log entry acknowledges a keep-alive, so a no-op command is proposed.
 	if _, ok := request.(*api.KeepAliveRequest); ok {
-		c.cell.Submit(c.now(), &machine.Cancel{Request: machine.Request{Session: math.MaxInt64, Sequence: 2}, Claim: 1},
+		c.cell.Submit(c.now(), &machine.Cancel{Session: math.MaxInt64, Sequence: 2, Claim: 1},
 			func(machine.Reply, error) {})
 	}
 	c.runTurns()

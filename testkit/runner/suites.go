@@ -39,6 +39,7 @@ var listedSteps = map[tier.Tier][]step{
 	tier.BadFollower: {buildJava},
 	tier.Commands: {
 		makeStep("platforms", "vet-platforms"),
+		makeStep("go-fix", "check-fix", "MODULES=. examples sdk/gocron"),
 		goTest("portable-supervisor", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 	},
 	tier.Nodes: {buildJava},

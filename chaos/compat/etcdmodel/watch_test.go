@@ -29,7 +29,7 @@ func TestRandomWatchesOnRealEtcdPassWatchChecker(t *testing.T) {
 	tier.Require(t, tier.Compat, "tests etcd and not Conch, and depends on races inside etcd")
 	start := func() reader.Server {
 		etcd := dialEtcd(t, serveEtcd(t).Clients[0].Addr().String())
-		return &orderedServer{watchedServer: watchedServer{etcdSystem: etcd, ctx: t.Context()}}
+		return &orderedServer{etcdSystem: etcd, ctx: t.Context()}
 	}
 	checkRandomWatches(t, start, reader.PrevLacks, reader.EarlierProgress, reader.EarlierEvents, reader.Unfragmented)
 }

@@ -30,8 +30,8 @@ func TestResponsesToRandomRequestsMatchZooKeeper(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			d := &differentialRun{
-				t:         t,
-				generator: generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprint("/seed", seed), watches: seed%2 == 1},
+				t:    t,
+				Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprint("/seed", seed), watches: seed%2 == 1,
 			}
 			for who := range d.sessions {
 				for server, address := range servers {

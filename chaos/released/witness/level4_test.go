@@ -33,9 +33,9 @@ func (w *entryGenerator) level4Op() machine.Op {
 	case 3:
 		q, name, token := w.randomGrant(false)
 		return &machine.Proclaim{
-			Leadership: machine.Leadership{Request: q, Name: name, Token: token},
-			Value:      fmt.Append(nil, w.request),
-			OfLock:     true,
+			Request: q, Name: name, Token: token,
+			Value:  fmt.Append(nil, w.request),
+			OfLock: true,
 		}
 	case 4:
 		o := w.acquireOp().(*machine.Acquire)
@@ -57,7 +57,7 @@ func (w *entryGenerator) level4Op() machine.Op {
 		password := &rbac.Password{Identity: "x", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}
 		return &machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: password}}}
 	}
-	return &machine.Login{Login: rbac.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}}
+	return &machine.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}
 }
 
 // acquireUnder draws a claim of a session that keeps a grant while it waits, which can close a cycle.
@@ -102,7 +102,7 @@ func (w *entryGenerator) endedOp() machine.Op {
 	election := w.oneIn(3)
 	q, name, token := w.randomGrant(election)
 	if election {
-		return &machine.Resign{Leadership: machine.Leadership{Request: q, Name: name, Token: token}, Ended: true}
+		return &machine.Resign{Request: q, Name: name, Token: token, Ended: true}
 	}
 	release := &machine.Release{Request: q, Name: name, Token: token, Ended: true}
 	if w.oneIn(2) {

@@ -21,7 +21,7 @@ func (w *entryGenerator) level6Op() machine.Op {
 		return &machine.Break{Name: name, Token: token, Reason: "stuck", By: w.operatorName(), Force: true}
 	case k == 1:
 		q, name, token := w.randomGrant(true)
-		return &machine.Resign{Leadership: machine.Leadership{Request: q, Name: name, Token: token}, Unhealthy: true}
+		return &machine.Resign{Request: q, Name: name, Token: token, Unhealthy: true}
 	}
 	_, name, _ := w.randomGrant(false)
 	return &machine.Resize{Name: name, Capacity: 3, Reason: "hardware", By: w.operatorName(), Pin: true} // Most claims ask for 3.

@@ -20,7 +20,7 @@ func (w *entryGenerator) level7Op() machine.Op {
 		return &machine.EndSession{Session: w.randomSession(), Why: locks.Ended, Reason: "down", By: w.operatorName(), Force: true}
 	case 1:
 		_, name, token := w.randomGrant(true)
-		return &machine.Resign{Leadership: machine.Leadership{Name: name, Token: token}, Reason: "down", Force: true}
+		return &machine.Resign{Name: name, Token: token, Reason: "down", Force: true}
 	case 2:
 		grant := &rbac.Grant{To: w.randomIdentity(), Role: []string{"monitor", "on-call"}[w.IntN(2)], Within: rbac.Everything}
 		return &machine.ChangeRights{By: "root", IsLocal: true, Changes: []rbac.Change{{Item: grant}}}

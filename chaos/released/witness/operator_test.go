@@ -30,7 +30,7 @@ func (w *entryGenerator) operatorOp() machine.Op {
 			Tokens: []machine.UsedToken{{ID: w.randomCredential(), Address: "10.0.0.1"}, {ID: w.randomCredential(), Address: "10.0.0.2"}},
 		}
 	case 4, 5:
-		o := &machine.Login{Login: rbac.Login{ID: w.randomCredential(), Salt: [16]byte{1}}}
+		o := &machine.Login{ID: w.randomCredential(), Salt: [16]byte{1}}
 		if !w.oneIn(3) {
 			o.Identity = w.randomIdentity()
 		}

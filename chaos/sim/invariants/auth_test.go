@@ -48,7 +48,7 @@ func TestAuthCheckerLetsOneIdentityTakeOverUnownedSession(t *testing.T) {
 func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	c := NewAuthChecker(nil)
 	acquire := func(name locks.Name) error {
-		return c.checkCommand(&machine.Acquire{Request: machine.Request{Session: 1}, Items: []locks.Item{{Name: name}}}, "team/a")
+		return c.checkCommand(&machine.Acquire{Session: 1, Items: []locks.Item{{Name: name}}}, "team/a")
 	}
 	waited := func(name locks.Name) error {
 		return c.checkGrant(locks.ClaimID{Session: 1}, rbac.Locks, []locks.Name{name})
@@ -69,7 +69,7 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	broken := &machine.Break{Name: "x"}
 	wantViolation(t, "a break without the operator role", c.checkCommand(broken, "team/a"))
 	wantViolation(t, "a forced resignation without the operator role",
-		c.checkCommand(&machine.Resign{Leadership: machine.Leadership{Name: "x"}}, "team/a"))
+		c.checkCommand(&machine.Resign{Name: "x"}, "team/a"))
 	c.beginEntry()
 	c.takeBack(4, grant)
 	wantViolation(t, "an acquire after a revocation in the same entry", acquire("x"))
@@ -78,7 +78,7 @@ func TestAuthCheckerDetectsUnauthorizedCommands(t *testing.T) {
 	wantViolation(t, "a grant to a waiter in an entry after the revocation", waited("x"))
 	c.changes(5, grant, &rbac.Identity{Name: "team/a", Blocked: true})
 	wantViolation(t, "an acquire of a blocked identity", acquire("x"))
-	wantViolation(t, "a release of a blocked identity", c.checkCommand(&machine.Release{Request: machine.Request{Session: 1}}, "team/a"))
+	wantViolation(t, "a release of a blocked identity", c.checkCommand(&machine.Release{Session: 1}, "team/a"))
 	c.changes(6, &rbac.Identity{Name: "team/a"}, &rbac.Grant{To: "team/a", Role: "operator"})
 	wantNoViolation(t, "an acquire after the identity was unblocked", acquire("x"))
 	wantNoViolation(t, "a break with the operator role", c.checkCommand(broken, "team/a"))

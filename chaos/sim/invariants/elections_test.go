@@ -86,7 +86,7 @@ func TestElectionCheckerDetectsAcknowledgedRequestWithoutEffect(t *testing.T) {
 		{"another revision", proclaim("v"), machine.Reply{Revision: 4}, said, false},
 		{"another value", proclaim("w"), fine, said, false},
 		{"another token", &machine.Proclaim{
-			Leadership: machine.Leadership{Name: "e", Token: 6}, Value: []byte("v"),
+			Name: "e", Token: 6, Value: []byte("v"),
 		}, fine, said, false},
 		{"no leader", proclaim("v"), fine, gone, false},
 		{"a resignation", &machine.Resign{Leadership: as}, fine, gone, true},

@@ -41,11 +41,11 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 	)
 	for _, op := range []machine.Op{
 		&machine.Break{Name: BreakableLock, Token: 1, Reason: "x"},
-		&machine.Transfer{Leadership: machine.Leadership{Name: "e", Token: 2}, To: 2, Reason: "x"},
-		&machine.Resign{Leadership: machine.Leadership{Name: "e", Token: 3}, Reason: "x"},
+		&machine.Transfer{Name: "e", Token: 2, To: 2, Reason: "x"},
+		&machine.Resign{Name: "e", Token: 3, Reason: "x"},
 	} {
 		if _, resigns := op.(*machine.Resign); resigns { // The successor leads only after the former leader has confirmed its stop.
-			apply(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}, Ended: true})
+			apply(&machine.Resign{Request: request(1, 3), Name: "e", Token: 2, Ended: true})
 		}
 		out := apply(op)
 		p := out.Results[0].Reply
@@ -85,7 +85,7 @@ func TestCheckerRequiresForcedReleaseToTakeEffectAndNotifyHolder(t *testing.T) {
 			t.Errorf("checkForcedEnd of %T with another token returned the error %v, want a violation with %q", op, err, "did not do it")
 		}
 	}
-	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}); ok {
+	if _, ok := forcedEndOf(&machine.Resign{Request: request(1, 3), Name: "e", Token: 2}); ok {
 		t.Error("forcedEndOf returned ok = true for a leader's own resignation, want true only for an operator's command")
 	}
 }

@@ -103,12 +103,12 @@ func (c *KeyChecker) recordHolders(n locks.Name, at uint64, r locks.Record) {
 // recordAt returns a key's record at a revision, or the zero Record if the key did not exist.
 func (c *KeyChecker) recordAt(revision uint64, key string) store.Record {
 	list := c.keys[key]
-	for i := len(list) - 1; i >= 0; i-- {
-		if list[i].Mod <= revision {
-			if list[i].Version == 0 {
+	for _, l := range slices.Backward(list) {
+		if l.Mod <= revision {
+			if l.Version == 0 {
 				return store.Record{}
 			}
-			return list[i]
+			return l
 		}
 	}
 	return store.Record{}
@@ -140,9 +140,9 @@ func (c *KeyChecker) CheckRange(q store.Query, got store.RangeResult) error {
 // wasHeld reports whether a lock was held with a token at a revision.
 func (c *KeyChecker) wasHeld(revision uint64, n locks.Name, token locks.Token) bool {
 	list := c.held[n]
-	for i := len(list) - 1; i >= 0; i-- {
-		if list[i].at <= revision {
-			return slices.Contains(list[i].tokens, token)
+	for _, l := range slices.Backward(list) {
+		if l.at <= revision {
+			return slices.Contains(l.tokens, token)
 		}
 	}
 	return false

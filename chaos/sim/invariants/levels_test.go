@@ -26,8 +26,8 @@ func TestSilentlyLostSessionOrLockRequestIsDetected(t *testing.T) {
 	b := (&machine.Header{}).Append(nil)
 	for i, op := range []machine.Op{
 		&machine.OpenSession{Nonce: [16]byte{1}, TTL: 10_000},
-		&machine.Acquire{Request: machine.Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "a"}}},
-		&machine.Campaign{Request: machine.Request{Session: 1, Sequence: 2}, Name: "e"},
+		&machine.Acquire{Session: 1, Sequence: 1, Items: []locks.Item{{Name: "a"}}},
+		&machine.Campaign{Session: 1, Sequence: 2, Name: "e"},
 	} {
 		b = machine.Command{Origin: 1, Request: uint64(i) + 1, Op: op}.Append(b)
 	}
@@ -47,6 +47,6 @@ func TestSilentlyLostSessionOrLockRequestIsDetected(t *testing.T) {
 		wantNoViolation(t, "a missing session or claim has an end event",
 			checkNothingLost(with, m, nil, []machine.Event{{Kind: machine.SessionOver, Session: gone.Session}}))
 		wantNoViolation(t, "a missing session or claim has a release",
-			checkNothingLost(with, m, []Command{{Op: &machine.Release{Request: machine.Request{Session: gone.Session}}}}, nil))
+			checkNothingLost(with, m, []Command{{Op: &machine.Release{Session: gone.Session}}}, nil))
 	}
 }

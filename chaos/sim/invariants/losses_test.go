@@ -28,11 +28,11 @@ func checkLosses(t *testing.T, tamper func(), ops ...machine.Op) error {
 }
 
 func acquireBy(id sessions.ID) *machine.Acquire {
-	return &machine.Acquire{Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}}
+	return &machine.Acquire{Session: id, Sequence: 1, Items: []locks.Item{{Name: "a"}}}
 }
 
 func campaignBy(id sessions.ID) *machine.Campaign {
-	return &machine.Campaign{Request: machine.Request{Session: id, Sequence: 1}, Name: "e"}
+	return &machine.Campaign{Session: id, Sequence: 1, Name: "e"}
 }
 
 // TestLossCheckerDetectsHandoverBeforeStop applies a forced break, and shows the checker the same command with and without force.
@@ -52,7 +52,7 @@ func TestLossCheckerDetectsGrantDuringLockDelay(t *testing.T) {
 		return checkLosses(t, func() { first.Delay = delayMillis }, first, acquireBy(2), end)
 	}
 	breaks := &machine.Break{Name: "a", Token: 1, Force: true}
-	release := &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a", Token: 1}
+	release := &machine.Release{Session: 1, Sequence: 2, Name: "a", Token: 1}
 	wantNoViolation(t, "a grant after a break without a delay", check(0, breaks))
 	wantNoViolation(t, "a grant after a release", check(100, release))
 	wantViolation(t, "a grant during the delay", check(100, breaks))
@@ -64,8 +64,8 @@ func TestLossCheckerDetectsNewLeaderDuringLockDelay(t *testing.T) {
 		first := campaignBy(1)
 		return checkLosses(t, func() { first.Delay = delayMillis }, first, campaignBy(2), end)
 	}
-	leader := machine.Leadership{Request: machine.Request{Session: 1, Sequence: 2}, Name: "e", Token: 1}
-	deposes := &machine.Resign{Leadership: machine.Leadership{Name: "e", Token: 1}, Force: true}
+	leader := machine.Leadership{Session: 1, Sequence: 2, Name: "e", Token: 1}
+	deposes := &machine.Resign{Name: "e", Token: 1, Force: true}
 	wantNoViolation(t, "a new leader without a delay", check(0, deposes))
 	wantNoViolation(t, "a new leader after a resignation", check(100, &machine.Resign{Leadership: leader}))
 	wantNoViolation(t, "a new leader after a handover", check(100, &machine.Transfer{Leadership: leader, To: 2}))

@@ -267,7 +267,7 @@ func TestPruneKeepsNewestBackupsAndUnrelatedFiles(t *testing.T) {
 		t.Helper()
 		b, err := s.Add(func(out io.Writer) (Backup, error) {
 			_, err := out.Write(sampleBackup(t, cluster, at))
-			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: cluster, Cell: "default", Time: at}}, err
+			return Backup{Cluster: cluster, Cell: "default", Time: at}, err
 		})
 		if err == nil {
 			err = s.Prune(b)
@@ -336,7 +336,7 @@ func TestPruneKeepsLastWrittenBackupsDespiteClockJumps(t *testing.T) {
 		at := time.Date(year, 1, 1+i, 0, 0, 0, 0, time.UTC)
 		b, err := s.Add(func(out io.Writer) (Backup, error) {
 			_, err := out.Write(sampleBackup(t, "conch", at))
-			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: "conch", Cell: "default", Time: at}}, err
+			return Backup{Cluster: "conch", Cell: "default", Time: at}, err
 		})
 		if err == nil {
 			err = s.Prune(b)

@@ -18,7 +18,6 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/testkit/cluster"
 	"github.com/conch-lock/conch/testkit/programs"
 	"github.com/conch-lock/conch/testkit/testenv"
@@ -156,7 +155,7 @@ func TestS3BackupIsReadableKeptOnFailedSaveAndPrunedWhenOld(t *testing.T) {
 		at := time.Date(year, 1, 1+i, 0, 0, 0, 0, time.UTC)
 		b, err := series.Add(func(out io.Writer) (Backup, error) {
 			_, err := out.Write(sampleBackup(t, "conch", at))
-			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: "conch", Cell: "default", Time: at}}, err
+			return Backup{Cluster: "conch", Cell: "default", Time: at}, err
 		})
 		if err == nil {
 			err = series.Prune(b)

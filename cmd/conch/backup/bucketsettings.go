@@ -114,7 +114,7 @@ func (e awsEnvironment) selectCredentials(storage *url.URL, region string, timeo
 func (e awsEnvironment) selectRole(storage *url.URL, region string, timeout time.Duration) (*roleProvider, error) {
 	// minio-go never cancels a request for credentials. Without a timeout, one hung request would block all later backups.
 	transport := &http.Transport{DisableKeepAlives: true}
-	p := &roleProvider{IAM: credentials.IAM{Region: region, Client: &http.Client{Transport: transport, Timeout: timeout}}}
+	p := &roleProvider{Region: region, Client: &http.Client{Transport: transport, Timeout: timeout}}
 	p.EKSIdentity.TokenFile = e.get("AWS_WEB_IDENTITY_TOKEN_FILE")
 	p.Container.CredentialsRelativeURI = e.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
 	p.Container.CredentialsFullURI = e.get("AWS_CONTAINER_CREDENTIALS_FULL_URI")

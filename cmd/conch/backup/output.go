@@ -27,11 +27,9 @@ func (e *writeError) Error() string {
 		return fmt.Sprintf("cannot write %s: the directory %s does not exist", e.file, filepath.Dir(e.file))
 	}
 	cause := e.err // unwrap the error, so that the message omits the temporary file's name
-	var path *fs.PathError
-	var link *os.LinkError
-	if errors.As(cause, &path) {
+	if path, ok := errors.AsType[*fs.PathError](cause); ok {
 		cause = path.Err
-	} else if errors.As(cause, &link) {
+	} else if link, ok := errors.AsType[*os.LinkError](cause); ok {
 		cause = link.Err
 	}
 	return fmt.Sprintf("cannot write %s: %v", e.file, cause)

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/testkit/bubble"
 )
 
@@ -43,7 +42,7 @@ func TestScheduleRetriesAndReportsOverdueBackups(t *testing.T) {
 					return Backup{}, ctx.Err()
 				}
 				_, err := out.Write(sampleBackup(t, "conch", time.Now()))
-				return Backup{BackupInfo: coordinator.BackupInfo{Time: time.Now()}}, err
+				return Backup{Time: time.Now()}, err
 			},
 			Saved:   func(Backup) { tell("saved") },
 			Failed:  func(err error, retryIn time.Duration) { tell("%v, again in %v", err, retryIn) },

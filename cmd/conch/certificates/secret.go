@@ -51,7 +51,7 @@ func NewSecret() string {
 // precede or follow them. The error never contains the text.
 func ParseSecret(text string) (*Secret, error) {
 	byPrefix := map[string]*derivedCA{}
-	for _, word := range strings.Fields(strings.Trim(text, " \t\r\n\"'")) { // environment files can leave quotes
+	for word := range strings.FieldsSeq(strings.Trim(text, " \t\r\n\"'")) { // environment files can leave quotes
 		digits := word[strings.IndexByte(word, '=')+1:]
 		prefix := strings.TrimSuffix(word, digits)
 		secret, err := hex.DecodeString(digits)

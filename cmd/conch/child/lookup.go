@@ -39,7 +39,7 @@ func Lookup(name string) (string, error) {
 
 // inPath reports whether a directory in PATH has a regular file with that name, executable or not.
 func inPath(name string) bool {
-	for _, dir := range strings.Split(os.Getenv("PATH"), string(os.PathListSeparator)) {
+	for dir := range strings.SplitSeq(os.Getenv("PATH"), string(os.PathListSeparator)) {
 		if dir == "" {
 			dir = "."
 		}

@@ -147,8 +147,7 @@ func playConch(args []string) int {
 		}
 	}
 	fmt.Fprintln(os.Stderr, err)
-	var start *StartError
-	if errors.As(err, &start) {
+	if start, ok := errors.AsType[*StartError](err); ok {
 		return start.ExitCode()
 	}
 	return 1
@@ -277,9 +276,9 @@ func (c *conchProcess) waitForExit() (code int, result string) {
 	case <-time.After(waitTimeout):
 		c.t.Fatalf("conch did not exit within %v\nstdout: %s\nstderr: %s", waitTimeout, c.readFile("stdout"), c.readFile("stderr"))
 	}
-	for _, line := range strings.Split(c.readFile("stderr"), "\n") {
-		if strings.HasPrefix(line, "result: ") {
-			result = strings.TrimPrefix(line, "result: ")
+	for line := range strings.SplitSeq(c.readFile("stderr"), "\n") {
+		if after, ok := strings.CutPrefix(line, "result: "); ok {
+			result = after
 		}
 	}
 	status := unix.WaitStatus(c.cmd.ProcessState.Sys().(syscall.WaitStatus))

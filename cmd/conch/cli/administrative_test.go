@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -14,9 +15,7 @@ func TestOnlyAdministrativeCommandsUseClusterSecret(t *testing.T) {
 		"lock": false, "elect": false, "once": false, "once run": false, "cron": false, "kv watch": false, "token check": false,
 		"login": false, "logout": false, "join": false, "serve": false, "bench": false,
 	}
-	for path, administrative := range administrativeCommands {
-		want[path] = administrative
-	}
+	maps.Copy(want, administrativeCommands)
 	for path, administrative := range want {
 		cmd, _, err := root.Find(strings.Fields(path))
 		if err != nil || app.CommandPath(cmd) != path {

@@ -234,7 +234,7 @@ func TestContendingCommandsLoseNoUpdate(t *testing.T) {
 	}
 	tokens, _ := os.ReadFile(file + ".tokens")
 	last := 0
-	for _, word := range strings.Fields(string(tokens)) {
+	for word := range strings.FieldsSeq(string(tokens)) {
 		token, err := strconv.Atoi(word)
 		if err != nil || token <= last {
 			t.Errorf("the fencing tokens of successive holders are %q, want strictly increasing numbers", tokens)

@@ -232,7 +232,7 @@ func (h *holderProcess) waitForCommand() {
 // commandEnv returns an environment variable of the wrapped command.
 func (h *holderProcess) commandEnv(name string) string {
 	text, _ := os.ReadFile(filepath.Join(h.dir, "env"))
-	for _, kv := range strings.Split(string(text), "\n") {
+	for kv := range strings.SplitSeq(string(text), "\n") {
 		if value, ok := strings.CutPrefix(kv, name+"="); ok {
 			return value
 		}

@@ -263,7 +263,7 @@ func TestElectionsCommandsUseInheritedTokenOnlyForSameElection(t *testing.T) {
 				all = append(all, c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte{byte(value)}}))
 			}
 			env := map[string]string{}
-			for _, variable := range strings.Fields(expandClaim(all[0], tt.env)) {
+			for variable := range strings.FieldsSeq(expandClaim(all[0], tt.env)) {
 				name, value, _ := strings.Cut(variable, "=")
 				env[name] = value
 			}

@@ -37,7 +37,7 @@ func cellWithRuns(t *testing.T, runs ...once.Run) *memcell.Node {
 func nightlyRun(daysAgo, exit int) once.Run {
 	begin := clitest.Noon.Add(-12*time.Hour).AddDate(0, 0, -daysAgo)
 	r := once.Run{
-		Period:  once.Period{Begin: begin, End: begin.AddDate(0, 0, 1)},
+		Begin: begin, End: begin.AddDate(0, 0, 1),
 		Attempt: 1,
 		Token:   80,
 		Host:    "a",

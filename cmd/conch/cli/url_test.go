@@ -37,7 +37,7 @@ func TestFlagsOverrideURLWhichOverridesVariables(t *testing.T) {
 		{"ENDPOINTS=" + urlPrefix + "a,b", "", "[a:7654 b:7654] default conch.invalid " + urlToken},
 	} {
 		env := map[string]string{}
-		for _, entry := range strings.Fields(c.env) {
+		for entry := range strings.FieldsSeq(c.env) {
 			name, value, _ := strings.Cut(entry, "=")
 			env["CONCH_"+name] = value
 		}

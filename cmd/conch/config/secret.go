@@ -30,8 +30,7 @@ func ParseSecret(text []byte) (string, error) {
 // itself: unlike a token or a key, a password has no recognizable form.
 func ReadSecretText(path string) ([]byte, error) {
 	text, err := textfile.Read(path)
-	var failure *fs.PathError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf("cannot read the file with the secret: %w: give the name of a readable file, not the secret itself", failure.Err)
 	}
 	return text, err

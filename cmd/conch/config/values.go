@@ -176,7 +176,7 @@ func SplitWords(text string) ([]string, error) {
 	}
 	var out []string
 	for _, value := range list {
-		for _, word := range strings.Fields(value) {
+		for word := range strings.FieldsSeq(value) {
 			out = append(out, TrimQuotes(word))
 		}
 	}

@@ -41,7 +41,7 @@ func TestMonitoringMatchesLedgerInRandomHistories(t *testing.T) {
 	for seed := *firstModelSeed; seed < *firstModelSeed+seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			simulate(t, func(c *fakeCluster) {
-				m := &model{ledger: ledger{cluster: c}, rand: rand.New(rand.NewPCG(uint64(seed), 0))}
+				m := &model{cluster: c, rand: rand.New(rand.NewPCG(uint64(seed), 0))}
 				m.run()
 			})
 		})

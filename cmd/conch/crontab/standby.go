@@ -176,7 +176,7 @@ func (s *Scheduler) tickStandby(jobs []Job, file loadedFile, now time.Time) {
 	b := s.standby
 	for i := range jobs {
 		job := &jobs[i]
-		file.add(order{loadedJob: loadedJob{job: job}, group: b.group, lineCtx: b.ctx, isContested: new(atomic.Bool)}, job)
+		file.add(order{job: job, group: b.group, lineCtx: b.ctx, isContested: new(atomic.Bool)}, job)
 	}
 	s.reconciler.setFile(file)
 	b.jobs.Store(&jobs)

@@ -102,7 +102,7 @@ func (r *cronReplica) killAll() {
 	var calls []int
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", r.cmd.Process.Pid))
 	for _, list := range lists {
-		for _, word := range strings.Fields(fileText(list)) {
+		for word := range strings.FieldsSeq(fileText(list)) {
 			var pid int
 			if _, err := fmt.Sscan(word, &pid); err == nil {
 				calls = append(calls, pid)

@@ -68,7 +68,7 @@ func runAThousandJobs(t *testing.T, crontabName string) {
 		r.stop(t)
 	}
 	runs := map[string]int{}
-	for _, job := range strings.Fields(fileText(s.dir, "runs")) {
+	for job := range strings.FieldsSeq(fileText(s.dir, "runs")) {
 		runs[job]++
 	}
 	if len(runs) != jobs {
@@ -102,7 +102,7 @@ func proportionalKiB(pid string) (size int) {
 	_, _ = fmt.Sscan(line, &size) // A process that has exited counts as 0.
 	lists, _ := filepath.Glob(filepath.Join("/proc", pid, "task/*/children"))
 	for _, list := range lists {
-		for _, child := range strings.Fields(fileText(list)) {
+		for child := range strings.FieldsSeq(fileText(list)) {
 			size += proportionalKiB(child)
 		}
 	}

@@ -83,7 +83,7 @@ func TestQuietOnceReportsSkippedDueTime(t *testing.T) {
 	earlier, exit := time.Now().Add(-3*time.Hour), 0
 	var r once.Record
 	r.Put(once.Schedule{Every: 24 * time.Hour}, once.Run{
-		Period: once.Period{Begin: earlier, End: earlier.Add(24 * time.Hour)}, Attempt: 1, Started: earlier, Ended: &earlier, Exit: &exit,
+		Begin: earlier, End: earlier.Add(24 * time.Hour), Attempt: 1, Started: earlier, Ended: &earlier, Exit: &exit,
 	})
 	value, err := r.Encode()
 	must(t, err)

@@ -67,7 +67,7 @@ func callOnce(t *testing.T, flags []string, script string, workload onceWorkload
 			must(t, err)
 		}
 		runs := make(map[string]int)
-		for _, period := range strings.Fields(string(text)) {
+		for period := range strings.FieldsSeq(string(text)) {
 			runs[period]++
 		}
 		return runs

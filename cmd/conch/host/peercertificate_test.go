@@ -32,10 +32,11 @@ func newSpec(t *testing.T, caFile string) Spec {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Spec{TLS: TLS{Client: set, Peer: set}, Serve: config.Serve{
+	return Spec{
+		TLS:  TLS{Client: set, Peer: set},
 		Name: "n1", Cluster: "conch", DataDir: t.TempDir(),
 		InitialCluster: []config.Node{{Name: "n1", Peer: "10.0.0.1:1"}, {Name: "n2", Peer: "10.0.0.2:1"}, {Name: "n3", Peer: "10.0.0.3:1"}},
-	}}
+	}
 }
 
 func expectError(t *testing.T, what string, err error, want string) {

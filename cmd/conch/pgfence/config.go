@@ -76,8 +76,7 @@ func parseURL(url string) (*pgconn.Config, error) {
 	if err == nil {
 		return config, nil
 	}
-	var invalid *pgconn.ParseConfigError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
 		invalid.ConnString = "" // pgconn cannot always find the password in a malformed URL.
 		if cause := printableCause.FindStringSubmatch(invalid.Error()); cause != nil {
 			return nil, errors.New(cause[1])

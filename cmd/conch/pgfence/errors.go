@@ -65,8 +65,7 @@ func withHint(message, hint string) string {
 
 // sqlState returns the code of an error that the server sent, or "" for any other error.
 func sqlState(err error) string {
-	var rejection *pgconn.PgError
-	if errors.As(err, &rejection) {
+	if rejection, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return rejection.Code
 	}
 	return ""

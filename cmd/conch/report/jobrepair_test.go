@@ -69,12 +69,14 @@ func TestJobStatusEndsWithRepairSteps(t *testing.T) {
 			j.Runs, j.Running = append(j.Runs, next), true
 		}, "in progress on web2", "jobs run"},
 	} {
-		j := Job{Name: "backup", Now: begin.Add(time.Hour)}
-		j.EveryMillis = (24 * time.Hour).Milliseconds()
-		j.Runs = []once.Run{{
-			Period: once.Period{Begin: begin, End: begin.Add(24 * time.Hour)}, Cron: "@daily", Zone: "UTC",
-			Attempt: 1, Host: "web1", Started: begin, Ended: &begin, Exit: new(3),
-		}}
+		j := Job{
+			Name: "backup", Now: begin.Add(time.Hour),
+			EveryMillis: (24 * time.Hour).Milliseconds(),
+			Runs: []once.Run{{
+				Begin: begin, End: begin.Add(24 * time.Hour), Cron: "@daily", Zone: "UTC",
+				Attempt: 1, Host: "web1", Started: begin, Ended: &begin, Exit: new(3),
+			}},
+		}
 		tt.change(&j)
 		var out strings.Builder
 		if err := New(&out, false).Job(j); err != nil {

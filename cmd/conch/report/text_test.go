@@ -103,7 +103,7 @@ func TestWebUIEscapesTextLikeCLI(t *testing.T) {
 	for s := range texts {
 		in = append(in, s)
 	}
-	for c := rune(0); c < 0x20000; c++ { // Higher code points are only invisible and Chinese characters.
+	for c := range rune(0x20000) { // Higher code points are only invisible and Chinese characters.
 		if utf8.ValidRune(c) {
 			in = append(in, fmt.Sprintf(`a%c\`, c))
 		}

@@ -65,8 +65,7 @@ func exitCodeOf(err error) int {
 
 // WithStartExitCode attaches the shell's exit code, 126 or 127, to an error from starting the command.
 func WithStartExitCode(err error) error {
-	var start *child.StartError
-	if errors.As(err, &start) {
+	if start, ok := errors.AsType[*child.StartError](err); ok {
 		return exitWith(start.ExitCode(), err)
 	}
 	return err

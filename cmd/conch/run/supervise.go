@@ -103,8 +103,7 @@ func (t *Request) watchFileProblem() string {
 	if errors.Is(err, fs.ErrNotExist) {
 		return report.Escape(path) + " does not exist"
 	}
-	var cause *fs.PathError
-	if errors.As(err, &cause) {
+	if cause, ok := errors.AsType[*fs.PathError](err); ok {
 		err = cause.Err
 	}
 	return fmt.Sprintf("cannot access %s: %v", report.Escape(path), err)

@@ -168,8 +168,7 @@ func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 
 // describeTimeout says why a request to the cluster got no response in time.
 func describeTimeout(err error) string {
-	var unreachable *sdk.UnreachableError
-	if errors.As(err, &unreachable) {
+	if unreachable, ok := errors.AsType[*sdk.UnreachableError](err); ok {
 		return report.Escape(unreachable.Error())
 	}
 	return "no response"

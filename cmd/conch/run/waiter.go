@@ -256,8 +256,7 @@ func (p *waiter) explainRejection(
 ) error {
 	switch {
 	case errors.Is(err, sdk.ErrHeld), errors.Is(err, sdk.ErrWaitTimedOut):
-		var rejection *sdk.Error
-		if errors.As(err, &rejection) {
+		if rejection, ok := errors.AsType[*sdk.Error](err); ok {
 			ctx, cancel := context.WithTimeout(ctx, p.program.Timeout)
 			defer cancel()
 			c, _ := p.clientAndSession()

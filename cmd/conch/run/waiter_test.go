@@ -45,9 +45,9 @@ func runWait(t *testing.T, free time.Duration, prepare func(*waitSetup)) (w wait
 	bubble.Test(t, func(t *testing.T) {
 		began := time.Now()
 		s := &waitSetup{
-			c:       memcell.NewNode(t, began),
-			Request: Request{Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired},
-			Claim:   Claim{Names: []string{"x"}},
+			c:           memcell.NewNode(t, began),
+			Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired,
+			Names: []string{"x"},
 		}
 		s.a = newTestProgram(s.c, func(line string) {
 			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), line))

@@ -39,7 +39,7 @@ func (c *Controller) SetTable(t *rbac.Table) {
 	old, quotas := c.chains.Load(), map[string]*quota{}
 	t.Each(rbac.KeyQuota, "", func(_ string, item rbac.Item) bool {
 		config := item.(*rbac.Quota)
-		q := &quota{tenant: tenant{name: config.Of}}
+		q := &quota{name: config.Of}
 		if old != nil && (*old)[config.Of] != nil {
 			q = (*old)[config.Of].mostSpecific()
 		}

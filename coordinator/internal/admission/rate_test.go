@@ -8,7 +8,7 @@ import (
 // TestRateLimitChargesExpensiveRequestAsSeveralRequests checks that an expensive request is served and is charged as one request per
 // step, and that later requests wait for at most a minute.
 func TestRateLimitChargesExpensiveRequestAsSeveralRequests(t *testing.T) {
-	b := &quota{tenant: tenant{name: "team-a/"}}
+	b := &quota{name: "team-a/"}
 	b.setRate(10)
 	s, now := &quotaChain{quotas: []*quota{b}}, time.Unix(1000, 0)
 	refusedFor := func() (wait time.Duration) {

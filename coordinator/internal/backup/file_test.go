@@ -29,9 +29,9 @@ func smallCell(t testing.TB) *machine.Machine {
 	}
 	for _, op := range []machine.Op{
 		&machine.OpenSession{Nonce: [16]byte{1}, TTL: 1000, Labels: sessions.Labels{{Key: "host", Value: "a"}}},
-		&machine.Acquire{Request: machine.Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "a"}}, Delay: 5},
-		&machine.Acquire{Request: machine.Request{Session: 1, Sequence: 2}, Items: []locks.Item{{Name: "a"}}},
-		&machine.Campaign{Request: machine.Request{Session: 1, Sequence: 3}, Name: "e"},
+		&machine.Acquire{Session: 1, Sequence: 1, Items: []locks.Item{{Name: "a"}}, Delay: 5},
+		&machine.Acquire{Session: 1, Sequence: 2, Items: []locks.Item{{Name: "a"}}},
+		&machine.Campaign{Session: 1, Sequence: 3, Name: "e"},
 		put("v", 0), put("w", 0), put("x", 1),
 	} {
 		entry = machine.Command{Op: op}.Append(entry)

@@ -43,7 +43,7 @@ func drawCellWithHistory(t *rapid.T) *machine.Machine {
 		labels := sessions.Labels{{Key: "host", Value: fmt.Sprint("host", run)}}
 		id := apply(&machine.OpenSession{Nonce: [16]byte{1, byte(run)}, TTL: 10_000, Labels: labels}).Session
 		item := locks.Item{Name: locks.Name(job), Mode: rapid.SampledFrom([]locks.Mode{locks.Exclusive, locks.Shared}).Draw(t, "mode")}
-		apply(&machine.Acquire{Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{item}})
+		apply(&machine.Acquire{Session: id, Sequence: 1, Items: []locks.Item{item}})
 		value := bytes.Repeat([]byte{byte(run)}, rapid.IntRange(4000, 20_000).Draw(t, "value"))
 		apply(&machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: job, Value: value}}}}})
 		if runs-run > 2 { // The last sessions stay open.

@@ -32,7 +32,7 @@ func TestOnlyUploadedBackupsThatNoCellNeedsAreEvicted(t *testing.T) {
 		}
 		ids, u.storedAt[b.Id] = append(ids, b.Id), time.Unix(int64(i), 0)
 		if i == 0 || i > 2 {
-			d.Cells = append(d.Cells, &machine.CellRow{Origin: machine.Origin{Backup: b.Id}})
+			d.Cells = append(d.Cells, &machine.CellRow{Backup: b.Id})
 		}
 	}
 	if _, e := u.Receive(bytes.NewReader(file)); e.GetCode() != api.Code_LIMIT_REACHED {

@@ -174,8 +174,7 @@ func isResourceShortage(err error) bool {
 
 // cause strips the operation and the path from an error.
 func cause(err error) error {
-	var failed *fs.PathError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return failed.Err
 	}
 	return err

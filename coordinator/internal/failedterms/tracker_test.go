@@ -58,7 +58,7 @@ func play(tracker *Tracker, name, script string) (nowMillis int64) {
 				cell.NewestSession++
 				session = cell.NewestSession
 			}
-			record.Leader = &elections.Leader{Since: nowMillis, ElectedAt: cell.Now, Terms: elections.Terms{Aging: sessions.Second}}
+			record.Leader = &elections.Leader{Since: nowMillis, ElectedAt: cell.Now, Aging: sessions.Second}
 			record.Ended = false
 			write()
 		}

@@ -15,7 +15,7 @@ import (
 func TestJobsBeyondFirstThousandExportOnlyAlertSeries(t *testing.T) {
 	now := time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC)
 	job := func(name string, nextDue time.Duration, exit int) jobindex.Job {
-		run := jobrecord.Run{Period: jobrecord.Period{End: now.Add(nextDue)}, Exit: &exit, GraceMillis: 60_000}
+		run := jobrecord.Run{End: now.Add(nextDue), Exit: &exit, GraceMillis: 60_000}
 		r := jobrecord.Record{EveryMillis: 3_600_000, Runs: []jobrecord.Run{run}}
 		if name == "z/paused" {
 			jobrecord.StartPause(&r, now, 0, "ann", "")

@@ -25,7 +25,7 @@ func sampleJobs(now time.Time, runningToken uint64) map[string]once.Record {
 			begin := now.Truncate(every).Add(-time.Duration(len(exits)-1-i) * every)
 			ended := begin.Add(every / 100)
 			run := once.Run{
-				Period:  once.Period{Begin: begin, End: begin.Add(every)},
+				Begin: begin, End: begin.Add(every),
 				Attempt: 1,
 				Token:   uint64(i + 1),
 				Host:    host,

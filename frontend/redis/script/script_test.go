@@ -73,7 +73,7 @@ func TestLuaResultsAndErrorsAreConvertedToRedisReplies(t *testing.T) {
 }
 
 func TestSandboxHidesUnsafeFunctionsAndGlobalsOfEarlierScripts(t *testing.T) {
-	for _, name := range strings.Fields("os io debug package require load loadstring loadfile dofile print module _G getfenv setfenv " +
+	for name := range strings.FieldsSeq("os io debug package require load loadstring loadfile dofile print module _G getfenv setfenv " +
 		"getmetatable setmetatable rawset collectgarbage coroutine channel newproxy xpcall cjson") {
 		if got := outcome("return " + name); !strings.Contains(got, "nonexistent global variable '"+name+"'") {
 			t.Errorf("reading the global %s returned %s, want an error about a nonexistent global variable", name, got)

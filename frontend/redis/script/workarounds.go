@@ -2,6 +2,7 @@ package script
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 
 	lua "github.com/yuin/gopher-lua"
@@ -35,8 +36,8 @@ func splitAssignment(s *ast.AssignStmt) ast.Stmt {
 		}
 	}
 	values := evaluate(len(s.Lhs), s.Rhs...)
-	for i := len(s.Lhs) - 1; i >= 0; i-- {
-		block.Stmts = append(block.Stmts, withPosition(s, &ast.AssignStmt{Lhs: []ast.Expr{s.Lhs[i]}, Rhs: []ast.Expr{values[i]}}))
+	for i, target := range slices.Backward(s.Lhs) {
+		block.Stmts = append(block.Stmts, withPosition(s, &ast.AssignStmt{Lhs: []ast.Expr{target}, Rhs: []ast.Expr{values[i]}}))
 	}
 	return block
 }

@@ -71,8 +71,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.cod
 
 // statusCode returns the HTTP status of a statusError, or 0 for any other error.
 func statusCode(err error) int {
-	var r *statusError
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*statusError](err); ok {
 		return r.code
 	}
 	return 0

@@ -33,8 +33,7 @@ var ignoredFlags = []string{
 
 func main() {
 	if err := runConch(os.Args[1:]); err != nil {
-		var ended *exec.ExitError
-		if errors.As(err, &ended) {
+		if ended, ok := errors.AsType[*exec.ExitError](err); ok {
 			os.Exit(ended.ExitCode())
 		}
 		fmt.Fprintln(os.Stderr, "standin:", err)
@@ -150,7 +149,7 @@ func firstHostPort(urls string) string {
 
 func translateMembers(list string) string {
 	var out []string
-	for _, m := range strings.Split(list, ",") {
+	for m := range strings.SplitSeq(list, ",") {
 		name, at, _ := strings.Cut(m, "=")
 		out = append(out, shortenName(name)+"="+firstHostPort(at))
 	}

@@ -55,7 +55,7 @@ func compareEtcdctlOutput(ctx context.Context, programs string) (differences []s
 	if err := conch.Start(ctx); err != nil {
 		return nil, err
 	}
-	for _, line := range strings.Split(etcdctlScript, "\n") {
+	for line := range strings.SplitSeq(etcdctlScript, "\n") {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}

@@ -74,7 +74,7 @@ func (s suite) listTests(ctx context.Context, binary, folder string) (names []st
 	c := exec.CommandContext(ctx, binary, "-test.list", ".")
 	c.Dir = folder
 	out, err := c.Output()
-	for _, line := range strings.Fields(string(out)) {
+	for line := range strings.FieldsSeq(string(out)) {
 		if strings.HasPrefix(line, "Test") && (s.only == nil || s.only.MatchString(line)) {
 			names = append(names, line)
 		}

@@ -23,7 +23,7 @@ func execConch(config string) error {
 		return err
 	}
 	settings, members := map[string]string{}, []string{}
-	for _, line := range strings.Fields(string(text)) {
+	for line := range strings.FieldsSeq(string(text)) {
 		name, value, _ := strings.Cut(line, "=")
 		if id, ok := strings.CutPrefix(name, "server."); ok {
 			value = value[:strings.LastIndex(value, ":")] // Remove the election port.

@@ -68,7 +68,7 @@ type jobStatus struct {
 // missed runs are left to a heartbeat monitor, because the job could report them only when it works again.
 func statusOf(j *report.Job, isSender bool) jobStatus {
 	state := j.State()
-	status := jobStatus{sentAlert: sentAlert{State: cmp.Or(state.State, stateRemoved), SentMillis: j.Now.UnixMilli()}, alert: state.Alert}
+	status := jobStatus{State: cmp.Or(state.State, stateRemoved), SentMillis: j.Now.UnixMilli(), alert: state.Alert}
 	s, isJob := j.Summarize()
 	if !isJob {
 		return status
@@ -127,7 +127,7 @@ func (c *alertChange) key() string {
 
 // compareWarning is like compareAlert for a warning of conch status. w is nil if the warning has ended.
 func compareWarning(sent sentAlert, w *report.Warning, now time.Time) alertChange {
-	status := jobStatus{sentAlert: sentAlert{State: jobrecord.StateOK.String(), SentMillis: now.UnixMilli()}}
+	status := jobStatus{State: jobrecord.StateOK.String(), SentMillis: now.UnixMilli()}
 	if w != nil {
 		status.State, status.alert = jobrecord.StateWarning.String(), "warning: "+w.Text
 		status.Text, status.IsSevere = jobrecord.TruncateText(w.Text), w.IsSevere

@@ -88,7 +88,7 @@ func TestCronPassesFlagsAndVariablesToJobEnvironment(t *testing.T) {
 }
 
 func versionOf(text string) crontabVersion {
-	return crontabVersion{sources: []crontabSource{{Source: crontab.Source{Text: text}}}}
+	return crontabVersion{sources: []crontabSource{{Text: text}}}
 }
 
 // resolveJobs returns the jobs of a crontab, for a conch cron with the given environment.

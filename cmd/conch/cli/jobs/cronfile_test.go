@@ -68,7 +68,7 @@ func TestDateThatNeverComesIsAnErrorOnlyWithoutCrontabName(t *testing.T) {
 		t.Errorf("the unnamed crontab has the errors %q, want never due", got)
 	}
 	for _, invalid := range []string{"0 3 32 2 * bill", "0 3 31 13 * bill", "61 3 31 2 * bill", "@never bill"} {
-		source := crontabSource{Source: crontab.Source{Crontab: "shop", Text: invalid}}
+		source := crontabSource{Crontab: "shop", Text: invalid}
 		if got := (&crontabFile{app: a, name: "shop"}).use(crontabVersion{sources: []crontabSource{source}}); got == nil {
 			t.Errorf("the named crontab %q is accepted, want an invalid schedule", invalid)
 		}

@@ -81,13 +81,12 @@ func (f *crontabFile) readFile(path string) (crontabSource, error) {
 
 func (f *crontabFile) readSource(path string, r io.Reader) (crontabSource, error) {
 	text, err := crontab.Read(r)
-	return crontabSource{Source: crontab.Source{Crontab: f.name, Path: path, Text: text, HasUserColumn: f.isDirectory}}, err
+	return crontabSource{Crontab: f.name, Path: path, Text: text, HasUserColumn: f.isDirectory}, err
 }
 
 // readError returns nil if err is nil.
 func readError(path string, err error) error {
-	var withPath *fs.PathError
-	if errors.As(err, &withPath) {
+	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
 		err = withPath.Err
 	}
 	if err == nil {

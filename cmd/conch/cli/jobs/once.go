@@ -148,7 +148,7 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 }
 
 func onceRun() *cobra.Command {
-	r := &onceOptions{Job: run.Job{Manual: true}}
+	r := &onceOptions{Manual: true}
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- CMD ARG…", Short: "Run a job now, even if it already ran in this period",
 		Annotations: app.Traits{FirstArg: app.JobName, RunsProgram: true}.Annotations(),

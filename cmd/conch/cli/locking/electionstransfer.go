@@ -30,7 +30,7 @@ type electionTransfer struct {
 }
 
 func electionsTransfer() *cobra.Command {
-	f := &electionTransfer{leaderAction: leaderAction{op: "transfer", pastTense: "transferred"}}
+	f := &electionTransfer{op: "transfer", pastTense: "transferred"}
 	c := &cobra.Command{
 		Use: "transfer NAME --to CANDIDATE", Short: "Transfer the leadership to a waiting candidate",
 		Annotations: app.Traits{FirstArg: app.ElectionName}.Annotations(),

@@ -38,7 +38,7 @@ type Options struct {
 
 // WithoutCommand returns the options of a command that runs no program, and therefore does not call AddFlags.
 func WithoutCommand() Options {
-	return Options{leftovers: "end", Request: run.Request{StaleAfter: defaultStale}}
+	return Options{leftovers: "end", StaleAfter: defaultStale}
 }
 
 // AddFlags registers the shared flags. held is the noun for their help texts: "lock" or "leadership".

@@ -189,7 +189,7 @@ func (r devOptions) listenForNodes(insecure bool) ([]host.Spec, error) {
 	var out []host.Spec
 	var cluster []config.Node
 	for i := range r.nodes {
-		s := host.Spec{Serve: config.Serve{Name: fmt.Sprintf("n%d", i+1), Frontends: r.frontends, LogLevel: r.logLevel, LogFormat: "text"}}
+		s := host.Spec{Name: fmt.Sprintf("n%d", i+1), Frontends: r.frontends, LogLevel: r.logLevel, LogFormat: "text"}
 		s.AllowHosts, s.AllowOrigins = append([]string{hostname}, r.allowHosts...), r.origins
 		var err error
 		s.Client, err = listen(i)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/certificates"
-	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/coordinator"
 )
@@ -28,7 +27,7 @@ func TestNodeBeyondLoopbackNeedsTLSOrInsecureFlag(t *testing.T) {
 		{own, other, host.TLS{Client: set}, false, "the peer port"},
 		{own, all, both, true, "lets any machine join"},
 	} {
-		spec := host.Spec{Serve: config.Serve{ListenClient: c.client, ListenPeer: c.peer, AcceptPlainPeers: c.plainPeers}, TLS: c.tls}
+		spec := host.Spec{ListenClient: c.client, ListenPeer: c.peer, AcceptPlainPeers: c.plainPeers, TLS: c.tls}
 		err := decideExposure(&spec, false, false)
 		if (err != nil) != (c.wantError != "") || !strings.Contains(fmt.Sprint(err), c.wantError) {
 			t.Errorf("the node %+v gets the error %v, want %q", c, err, c.wantError)
