@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/crypto/argon2"
 
@@ -45,17 +46,25 @@ func hashesOf(job *Job) jobrecord.Line {
 	}
 	files := job.FlockFiles()
 	for i, file := range files {
-		files[i] = hashLine(job.Crontab, file)
+		files[i] = job.hash(file)
 	}
 	return jobrecord.Line{
-		Command: hashLine(job.Crontab, fmt.Sprintf("%q %q %q", job.User, job.Command, job.Input)),
+		Command: job.hash(fmt.Sprintf("%q %q %q", job.User, job.Command, job.Input)),
 		Program: hashProgram(job), Flock: strings.Join(files, " "), Zone: job.Schedule.Zone.String(),
 	}
 }
 
 // hashProgram returns the [jobrecord.Line.Program] of a job.
 func hashProgram(job *Job) string {
-	return hashLine(job.Crontab, fmt.Sprintf("program %q %q %q", job.User, job.Schedule.Cron(), programOf(job.Command)))
+	return job.hash(fmt.Sprintf("program %q %q %q", job.User, job.Schedule.Cron(), programOf(job.Command)))
+}
+
+// hash returns the hash of a text of a named crontab's line. It computes each hash once, although the listing, the pairing and the
+// job's worker all need it.
+func (j *Job) hash(text string) string {
+	name := j.Crontab
+	compute, _ := j.hashes.LoadOrStore(text, sync.OnceValue(func() string { return hashLine(name, text) }))
+	return compute.(func() string)()
 }
 
 // hashLine returns the hash of a job's lineText. Replicas of different versions compare their hashes, so neither function may change.

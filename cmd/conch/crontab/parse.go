@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -65,6 +66,8 @@ type Job struct {
 	hasLabel       bool   // the crontab is named, and a "# conch:" comment labels the job
 	generatedLabel string // the valid name that Ansible or Puppet has given the job, or ""
 	mailUser       string // the user who gets the job's mail because the crontab is named and sets no MAILTO, or ""
+
+	hashes *sync.Map // the results of hash, which all copies of the job share; nil unless the crontab is named
 }
 
 // Variable returns the value that the file gives a variable for this job.
@@ -302,6 +305,9 @@ func (p *parser) parseJob(number int, line string) error {
 	name, generatedLabel := p.pending, p.generatedLabel
 	p.pending, p.generatedLabel = nil, ""
 	job := Job{Line: number, File: p.source.Path, Crontab: p.source.Crontab, Variables: slices.Clip(p.variables)}
+	if job.Crontab != "" {
+		job.hashes = new(sync.Map)
+	}
 	switch err := p.parseScheduleAndCommand(&job, line); {
 	case err != nil && job.Crontab != "" && hasImpossibleDate(job.Expression):
 		p.warn(number, "the line counts as commented out, because it is never due: none of its months has such a day")
