@@ -104,6 +104,18 @@ conch auth quota rm notified/ && conch jobs notify -- cat >sent || exit 6
 grep 'job a failed' sent && grep 'job b failed' sent`), 0)
 }
 
+func TestNotifySendsAlertsWhileStorageQuotaIsFull(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	r := newRecipe(t, startCluster(t))
+	r.wantExit(r.startShell(`conch once a --cron @yearly -- false
+conch settings --quota 1MiB || exit 9
+i=0; while conch kv put fill/$i "$(printf '%0100000d' 0)"; do i=$((i + 1)); done
+conch jobs notify -- cat >sent && exit 8
+grep 'job a failed' sent`), 0)
+}
+
 // A role or a quota may allow only the keys notified/SENDER/NAME.
 func TestNotifySendsEachChangeOnceWithOnlyTheKeysOfStates(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")

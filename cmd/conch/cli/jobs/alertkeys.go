@@ -203,7 +203,7 @@ func (k *alertKeys) reserveState(ctx context.Context, name string) error {
 		return nil
 	}
 	err := k.applyToState(ctx, sdk.PutOp(k.statePrefix()+name, nil))
-	if isRejection(err) {
+	if isRejection(err) && !errors.Is(err, sdk.ErrNoSpace) { // A full cluster is an outage, which must not silence the alerts.
 		return err
 	}
 	k.writeErr = err
