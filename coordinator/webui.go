@@ -74,7 +74,7 @@ func (s *cellServer) visiblePart(c *authn.Caller) *webui.Part {
 		MaySeeJob: func(name string) bool {
 			return held.May(rbac.Need{Kind: rbac.Keys, Verb: rbac.Read, Names: rbac.Exactly(rbac.Runs + name)})
 		},
-		IsOwnTeam: func(identity string) bool { return t.IsInTeamOf(held, identity) },
+		IsOwnTeam: func(identity string) bool { return rbac.IsInTeamOf(held, identity) },
 		Sessions: webui.Among{Has: func(name string) bool {
 			session := s.cell.Machine().Sessions().Get(webui.SessionOf(name))
 			return session != nil && session.Owner() != "" && owned.Has(session.Owner())

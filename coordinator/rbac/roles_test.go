@@ -64,15 +64,15 @@ func TestReplaceableRolesNeedTheirFeatureLevel(t *testing.T) {
 	}
 }
 
-func TestTeamIsFoundByNameOrByGrants(t *testing.T) {
+func TestTeamIsFoundByNameAndNotBySharedLocks(t *testing.T) {
 	b := newStoredTable(t)
 	for to, path := range map[string]string{"a/notify": "a", "k8s/a/": "a", "k8s/b/": "b", "both": "a"} {
 		b.mustApply("", Change{Item: &Grant{To: to, Role: "client", Within: Under(path)}})
 	}
 	b.mustApply("", Change{Item: &Grant{To: "both", Role: "client", Within: Under("b")}})
 	viewer := b.table.EffectivePermissions("a/notify")
-	for identity, want := range map[string]bool{"a/new": true, "k8s/a/cron": true, "k8s/b/cron": false, "both": false, "other": false} {
-		if got := b.table.IsInTeamOf(viewer, identity); got != want {
+	for identity, want := range map[string]bool{"a/new": true, "k8s/a/cron": false, "k8s/b/cron": false, "both": false, "other": false} {
+		if got := IsInTeamOf(viewer, identity); got != want {
 			t.Errorf("%s is in the team of a/notify: got %v, want %v", identity, got, want)
 		}
 	}

@@ -158,17 +158,11 @@ func (t *Table) HasOwnGrant(identity string) (found bool) {
 	return found
 }
 
-// IsInTeamOf reports whether an identity belongs to a viewer's team: the viewer may observe the identity's sessions, the lock with the
-// identity's name, or all locks that the identity may acquire.
-func (t *Table) IsInTeamOf(viewer *Permissions, identity string) bool {
-	var locks []Rule
-	for _, r := range t.grantedRules(identity) {
-		if r.Kind == Locks && r.Verbs&Acquire != 0 {
-			locks = append(locks, Rule{Locks, Observe, r.Names})
-		}
-	}
+// IsInTeamOf reports whether an identity belongs to a viewer's team: the viewer may observe the identity's sessions, or the lock with the
+// identity's name. Access to the same locks shows nothing, because teams can share those.
+func IsInTeamOf(viewer *Permissions, identity string) bool {
 	name := Exactly(identity)
-	return viewer.May(Need{Sessions, Observe, name}) || viewer.May(Need{Locks, Observe, name}) || (len(locks) > 0 && viewer.Covers(locks))
+	return viewer.May(Need{Sessions, Observe, name}) || viewer.May(Need{Locks, Observe, name})
 }
 
 // Credential returns the credential with the ID, even if it is expired or revoked, or nil.
