@@ -21,7 +21,7 @@ func TestClientsConformanceCasesPassInPythonUnderGevent(t *testing.T) {
 
 // TestPythonClientWorksUnderEveryDocumentedRuntime runs the Python client under every runtime that the reference names.
 func TestPythonClientWorksUnderEveryDocumentedRuntime(t *testing.T) {
-	tier.Require(t, tier.Frameworks, "installs gevent and eventlet, and waits for locks to expire")
+	tier.Require(t, tier.Clients, "installs gevent and eventlet, and waits for locks to expire")
 	testenv.RequireIdle(t, "the cases have short TTLs and time limits")
 	python := installFromPyPI(t, "gevent", "eventlet", "pytest")
 	t.Run("cases", func(t *testing.T) {
