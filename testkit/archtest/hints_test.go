@@ -23,7 +23,6 @@ var (
 
 // textsWithoutHint are the messages that look like a command with an unquoted value, each with the reason why it is safe.
 var textsWithoutHint = map[string]string{
-	"conch cells create %s --out FILE":     "the state machine returns it at a closed feature level, and the cell's name is valid",
 	"conch %s does not work in a cell":     "the value is the name of a command",
 	"conch %s applies to":                  "the value is the name of a command",
 	"names the cell for conch %s":          "the value is the name of a command",
