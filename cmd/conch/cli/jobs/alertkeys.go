@@ -197,14 +197,18 @@ func (k *alertKeys) checkWritable(ctx context.Context) error {
 	return nil
 }
 
-// reserveState creates the key for the state of a job that has none. It returns the rejection by a quota, if there is one.
-func (k *alertKeys) reserveState(ctx context.Context, name string) error {
+// probeState creates and deletes the key for the state of a job that has none. It returns the rejection by a quota, if there is one.
+func (k *alertKeys) probeState(ctx context.Context, name string) error {
 	if k.writeErr != nil {
 		return nil
 	}
-	err := k.applyToState(ctx, sdk.PutOp(k.statePrefix()+name, nil))
+	key := k.statePrefix() + name
+	err := k.applyToState(ctx, sdk.PutOp(key, nil))
 	if isRejection(err) && !errors.Is(err, sdk.ErrNoSpace) { // A full cluster is an outage, which must not silence the alerts.
 		return err
+	}
+	if err == nil {
+		err = k.apply(ctx, sdk.DeleteOp(sdk.One(key), false))
 	}
 	k.writeErr = err
 	return nil

@@ -238,7 +238,7 @@ func (n *notifier) applyChanges(ctx context.Context) error {
 // quota rejects, because every pass would repeat that message. That is an error only for a job, because the keys of warnings are optional.
 func (n *notifier) deliver(ctx context.Context, m alertChange) error {
 	if !m.isStatusWarning && !m.isRecorded {
-		if err := n.keys.reserveState(ctx, m.name); err != nil {
+		if err := n.keys.probeState(ctx, m.name); err != nil {
 			return fmt.Errorf("the message about job %s was not sent, because it cannot be recorded: %w", app.Quote(m.name), err)
 		}
 	}
