@@ -168,7 +168,7 @@ func checkKilledProgram(_ *testing.T, r *commandRig) {
 }
 
 func checkKilledSupervisor(t *testing.T, r *commandRig) {
-	c, _ := r.superviseHolder(`eval "$0"`)
+	c, _ := r.superviseHolder(`trap "" HUP; eval "$0"`) // At a terminal's hangup, the holder could otherwise release its lock first.
 	// The guard gets the will in the background, which takes far less time than this command.
 	r.startConch("locks", "show", r.name).expectExit(0)
 	c.kill(c.processes()[0])
